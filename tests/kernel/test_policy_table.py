@@ -116,7 +116,7 @@ def test_nft_lists_the_rules_as_the_model_writes_them(host: PolicyHost, table: P
 
 def test_nft_lists_the_rules_about_unknown_pods(host: PolicyHost, table: PolicyTable) -> None:
     rng, enforcement, cluster, listing = Random(11), Enforcement(), Cluster(), ""
-    while not ("ip saddr != @pods4" in listing and "ip6 daddr != @nodes6" in listing):
+    while not (" != @pods4" in listing and "ip6 daddr != @nodes6" in listing):
         before, cluster = cluster, incomplete_cluster(rng)
         follow(enforcement, table, rng, before, cluster)
         listing = host.space.run("nft", "list", "table", "inet", "weave-npc")

@@ -92,7 +92,7 @@ _WIDTH = {Type.IPV4: 4, Type.IPV6: 16, Type.PROTOCOL: 4, Type.PORT: 4, Type.MARK
 _COUNTER = 1
 # nft's numbers of two kinds of expressions, and of the transport header.
 _PAYLOAD, _CONCATENATION, _TRANSPORT = 7, 13, 3
-_INTERVAL_END = 1
+_ENDS_INTERVAL = wire.attribute(3, (1).to_bytes(4, "big"))
 
 
 def big(kind: int, value: int) -> bytes:
@@ -219,6 +219,9 @@ class Messages:
         for field in key:
             kind = kind << 6 | (Type.INTEGER if isinstance(field, Raw) else field)
             width += field.length if isinstance(field, Raw) else _WIDTH[field]
+        if list(key) == [Type.PORT]:
+            # Only the fields of a concatenation are padded.
+            width = 2
         parts = [wire.text(2, name), big(3, flags), big(4, kind), big(5, width)]
         if raw := [field for field in key if isinstance(field, Raw)]:
             parts.append(wire.attribute(13, _typeof(raw)))
@@ -282,11 +285,11 @@ def element(
     key: bytes, data: bytes = b"", *, ends_interval: bool = False, comment: str = ""
 ) -> bytes:
     """An element with a key of packed fields. `data` is the verdict of a map."""
-    parts = [nest(1, wire.attribute(1, key))]
+    parts = wire.attribute(1, wire.attribute(1, key))
     if data:
-        parts.append(nest(2, data))
+        parts += nest(2, data)
     if ends_interval:
-        parts.append(big(3, _INTERVAL_END))
+        parts += _ENDS_INTERVAL
     if comment:
-        parts.append(wire.attribute(6, notes(comment)))
-    return nest(1, *parts)
+        parts += wire.attribute(6, notes(comment))
+    return wire.attribute(1, parts)

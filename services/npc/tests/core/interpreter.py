@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement import rules
 from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, LOST, STAGED
 from weave_npc.core.enforcement.local_pods import FIXED_SETS, FROM, TO, TO_NODE
-from weave_npc.core.enforcement.rules import End, Kind, PortElement
-from weave_npc.core.enforcement.table import Change, Holds, Led, Pair, SetContent, Table
+from weave_npc.core.enforcement.rules import End, Kind
+from weave_npc.core.enforcement.sets import PortElement, Service, Span
+from weave_npc.core.enforcement.table import Change, Led, Pair, SetContent, Table, Tagged
 from weave_npc.core.verdicts.verdict import Flow
 
 
@@ -77,6 +77,8 @@ def _ask(table: Table, chain: str, flow: Flow, *, to_node: bool) -> bool | None:
         match rule.verdict.kind:
             case Kind.ACCEPT:
                 return True
+            case Kind.RETURN:
+                return None
             case Kind.GOTO:
                 return _ask(table, rule.verdict.chain, flow, to_node=to_node)
             case Kind.JUMP:
@@ -92,20 +94,21 @@ def _holds(table: Table, condition: rules.Condition, flow: Flow, *, to_node: boo
             return not _holds(table, rules.AddressIn(end, members), flow, to_node=to_node)
         case rules.AddressIn(end, members):
             address = flow.source if end is End.SOURCE else flow.destination
-            content = table.sets[rules.set_name(members)]
-            if content.kind.holds is Holds.BLOCKS:
-                return any(isinstance(b, Prefix) and b.contains(address) for b in content.elements)
-            return address in content.elements
+            return address.family is members.family and _has(
+                table, members, address, address.address
+            )
+        case rules.AddressBetween(end, family, first, last):
+            address = flow.source if end is End.SOURCE else flow.destination
+            return address.family is family and first <= address.address <= last
         case rules.PortIn(members, is_copy):
             pod = flow.member if is_copy else flow.destination
             if flow.protocol is None or pod is None:
                 return False
-            element = PortElement(pod, flow.protocol, flow.port)
-            return element in table.sets[rules.set_name(members)].elements
+            return _has(table, members, PortElement(pod, flow.protocol, flow.port))
         case rules.ServiceIn(members):
-            if flow.protocol is None:
-                return False
-            return rules.Service(flow.protocol, flow.port) in members.services
+            return _has(table, members, Service(flow.protocol, flow.port))
+        case rules.PortAmong(protocol, members):
+            return flow.protocol is protocol and _has(table, members, None, flow.port)
         case rules.PortIs(protocol, first, last):
             return flow.protocol is protocol and first <= flow.port <= last
         case rules.SamePod(family):
@@ -118,6 +121,14 @@ def _holds(table: Table, condition: rules.Condition, flow: Flow, *, to_node: boo
             return False
 
 
+def _has(table, named, element, number=-1):
+    elements = table.sets[named.home].elements
+    if named.is_tagged:
+        return Tagged(element, named.tag) in elements
+    spans = (each for each in elements if isinstance(each, Span))
+    return element in elements or any(start <= number < end for start, end in spans)
+
+
 def _check_references(table: Table) -> None:
     """Every name that a rule or an element uses is there."""
     fixed = {LOST, STAGED, *JUDGED.values(), *DROPPED.values()}
@@ -125,14 +136,8 @@ def _check_references(table: Table) -> None:
         for rule in chain:
             assert not rule.counter or rule.counter in table.counters
             assert not rule.verdict.chain or rule.verdict.chain in table.chains.keys() | fixed
-            for name in _set_names(rule):
-                assert name in table.sets
+            for named in rules.sets_of([rule]):
+                assert named.home in table.sets
     for content in table.sets.values():
         for element in content.elements:
             assert not isinstance(element, Led) or element.chain in table.chains
-
-
-def _set_names(rule: rules.Rule) -> Iterable[str]:
-    for condition in rule.conditions:
-        if isinstance(condition, rules.AddressIn | rules.PortIn | rules.ServiceIn):
-            yield rules.set_name(condition.members)

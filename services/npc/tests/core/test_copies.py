@@ -41,3 +41,24 @@ def test_deny_rule_closes_only_the_named_port_of_the_member(
 
     assert passes(enforcement.table(), copy) is (port != 7002)
     assert decide(enforcement.world, copy).allowed is (port != 7002)
+
+
+@pytest.mark.parametrize(("protocols", "expected"), [(DENY["protocols"], False), (None, True)])
+@pytest.mark.parametrize(
+    ("source", "group"),
+    [("10.1.0.1", "239.1.1.1"), ("10.1.0.1", "255.255.255.255"), ("fd00::1", "ff15::1")],
+)
+def test_egress_deny_rule_with_a_named_port_closes_groups(source, group, protocols, expected):
+    """Selectors match no group. But any member could have given the port that name."""
+    enforcement, pod = Enforcement(), Pod(PodKey("shop", "p"), addresses=(Prefix.parse(source),))
+    rule = {"action": "Deny", "to": [ALL], "protocols": protocols}
+    spec = SPEC | {"ingress": [], "egress": [rule]}
+    enforcement.put_namespace(Namespace("shop"))
+    enforcement.put_policy(parse_cluster_policy({"metadata": {"name": "a"}, "spec": spec}).policy)
+    enforcement.put_pod(pod)
+    enforcement.admit(pod.key, pod.addresses)
+    enforcement.take_change()
+
+    flow = as_flow(source, group, "UDP", 7001)
+
+    assert passes(enforcement.table(), flow) is decide(enforcement.world, flow).allowed is expected

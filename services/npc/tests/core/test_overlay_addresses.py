@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from weave_model.prefix import Prefix
+from weave_npc.core import spans
 from weave_npc.core.changes.change import compare
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.facts import Namespace, Node, Pod, PodKey
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
+from weave_npc.core.policies.networks import Networks, position
 from weave_npc.core.verdicts.verdict import Flow, decide
 from weave_npc.service.connection_ends import answers
 
@@ -90,19 +93,22 @@ def test_denied_node_is_also_denied_at_its_overlay_address(at, peer):
     assert passes(table, flow) is decide(world, flow).allowed is False
 
 
-def test_block_is_converted_once_until_the_nodes_change(at):
-    rules = policy(ingress=[{"from": [{"ipBlock": {"cidr": str(at["nodes"])}}]}])
-    world, _ = enforced(at, rules)
+@pytest.mark.parametrize("seed", range(3))
+def test_blocks_of_a_rule_have_the_addresses_that_one_of_them_matches(at, seed):
+    rng, world = Random(seed), World()
+    world.put_node(Node("n1", addresses=(at["internal"], at["external"]), overlay=(at["overlay"],)))
+    blocks, addresses = list(at.values()), [each for each in at.values() if each.is_host]
+    for _ in range(300):
+        peers = [
+            Networks(*(tuple(rng.sample(blocks, rng.randint(least, 2))) for least in (1, 0)))
+            for _ in range(rng.randint(1, 3))
+        ]
 
-    def converted():
-        return world.overlay.for_packets(rules).ingress[0].peers[0]
+        edges = world.overlay.for_packets(peers)
 
-    first = converted()
-    world.put_node(world.nodes["n1"])
-    assert converted() is first
-    world.put_node(Node("n1"))
-    assert first.contains(at["overlay"])
-    assert not converted().contains(at["overlay"])
+        for address in addresses:
+            expected = any(world.overlay.matches(peer, address) for peer in peers)
+            assert spans.has(edges, position(address)) is expected, f"{address} in {peers}"
 
 
 @pytest.mark.parametrize("is_strict", [False, True])

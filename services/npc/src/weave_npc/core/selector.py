@@ -21,6 +21,7 @@ class Operator(enum.StrEnum):
 
 
 _TAKES_VALUES = {Operator.IN, Operator.NOT_IN}
+_POSITIVE = Operator.IN, Operator.EXISTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,15 +34,9 @@ class Requirement:
 
     def matches(self, labels: Labels) -> bool:
         """Whether the labels meet it. `NotIn` is met by a missing label, as in Kubernetes."""
-        match self.operator:
-            case Operator.IN:
-                return labels.get(self.key) in self.values
-            case Operator.NOT_IN:
-                return labels.get(self.key) not in self.values
-            case Operator.EXISTS:
-                return self.key in labels
-            case Operator.DOES_NOT_EXIST:
-                return self.key not in labels
+        value = labels.get(self.key)
+        has_it = value in self.values if self.values else value is not None
+        return has_it is (self.operator in _POSITIVE)
 
     def __str__(self) -> str:
         values = ",".join(sorted(self.values))
@@ -66,7 +61,15 @@ class Selector:
 
     def matches(self, labels: Labels) -> bool:
         """Whether the labels meet all requirements."""
-        return all(requirement.matches(labels) for requirement in self.requirements)
+        for each in self.requirements:  # noqa: SIM110 - `all` takes twice as long
+            if not each.matches(labels):
+                return False
+        return True
+
+    def widened(self) -> Selector:
+        """Returns the selector without `NotIn` and `DoesNotExist`."""
+        positive = frozenset(each for each in self.requirements if each.operator in _POSITIVE)
+        return self if len(positive) == len(self.requirements) else Selector(positive)
 
     def unmet(self, labels: Labels) -> list[Requirement]:
         """The requirements that the labels do not meet, in a fixed order."""

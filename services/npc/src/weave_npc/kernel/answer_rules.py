@@ -42,7 +42,8 @@ from weave_netlink.nftables import (
 )
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
-from weave_npc.core.enforcement.rules import AddressIn, AskerSet, End
+from weave_npc.core.enforcement.rules import AddressIn, End
+from weave_npc.core.enforcement.sets import AskerSet
 from weave_npc.core.enforcement.table import Reading
 from weave_npc.core.names.reader import BURST_S
 from weave_npc.kernel import base, expressions, features

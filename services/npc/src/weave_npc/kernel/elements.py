@@ -6,11 +6,11 @@ import struct
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b
 
-from weave_model.prefix import Family, Prefix, coalesce, cover
+from weave_model.prefix import Prefix
 from weave_netlink import wire
 from weave_netlink.nftables import Code, Messages, SetFlag, Type, element, verdict
 from weave_netlink.wire import Message, Request
-from weave_npc.core.enforcement.rules import PortElement, Service
+from weave_npc.core.enforcement.sets import TAG, PortElement, Service, SetElement, Span
 from weave_npc.core.enforcement.table import (
     Element,
     Elements,
@@ -19,12 +19,14 @@ from weave_npc.core.enforcement.table import (
     Pair,
     SetContent,
     SetKind,
+    Tagged,
 )
 from weave_npc.core.names.lookups import Allowed, Lookup
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
-_FLAGS = {Holds.BLOCKS: SetFlag.INTERVAL, Holds.CHAINS: SetFlag.MAP}
+_SPANS = Holds.BLOCKS, Holds.RANGES
+_FLAGS = dict.fromkeys(_SPANS, SetFlag.INTERVAL) | {Holds.CHAINS: SetFlag.MAP}
 # The key of a lookup has its pod as an IPv6 address, its address, and a hash of its comment.
 _MAPPED_IPV4 = bytes(10) + b"\xff\xff"
 _STATES = {True: "open", False: "expired"}
@@ -36,14 +38,16 @@ def declare(messages: Messages, name: str, kind: SetKind) -> Request:
     keys = {
         Holds.PORTS: [address, Type.PROTOCOL, Type.PORT],
         Holds.SERVICES: [Type.PROTOCOL, Type.PORT],
+        Holds.RANGES: [Type.PORT],
         Holds.PAIRS: [address, address],
         Holds.LOOKUPS: [Type.IPV6, address, Type.MARK, Type.MARK],
     }
-    return messages.set(name, keys.get(kind.holds, [address]), _FLAGS.get(kind.holds, SetFlag(0)))
+    key = keys.get(kind.holds, [address]) + [Type.MARK, Type.MARK] * kind.is_tagged
+    return messages.set(name, key, _FLAGS.get(kind.holds, SetFlag(0)))
 
 
 def encode(elements: Iterable[Element]) -> Iterator[bytes]:
-    """The elements of a set that has no blocks."""
+    """The elements of a set that has no spans."""
     for each in elements:
         data = verdict(Code.GOTO, each.chain) if isinstance(each, Led) else b""
         yield element(
@@ -58,17 +62,20 @@ def encode_keys(elements: Iterable[Element]) -> Iterator[bytes]:
 
 def encode_content(content: SetContent) -> Iterator[bytes]:
     """All elements of a set of any kind."""
-    if content.kind.holds is not Holds.BLOCKS:
+    if content.kind.holds not in _SPANS:
         return encode(content.elements)
-    blocks = (each for each in content.elements if isinstance(each, Prefix))
-    return _encode_blocks(content.kind.family, blocks)
+    spans = sorted(each for each in content.elements if isinstance(each, Span))
+    return _encode_spans(_octets(content.kind), spans)
 
 
 def decode(kind: SetKind, messages: Iterable[Message]) -> Elements:
     """All elements of a set, from the messages that list them."""
     listed = [each for message in messages for each in _elements_of(message)]
-    if kind.holds is Holds.BLOCKS:
-        return frozenset(_decode_blocks(kind.family, listed))
+    if kind.holds in _SPANS:
+        return frozenset(_decode_spans(_octets(kind), listed))
+    if kind.is_tagged:
+        found = map(_key, listed)
+        return frozenset(Tagged(_decode_member(kind, key), key[-TAG.size :]) for key in found)
     return frozenset(_decode(kind, each) for each in listed)
 
 
@@ -79,6 +86,10 @@ def keys(messages: Iterable[Message]) -> list[bytes]:
 
 def _pack(each: Element) -> bytes:
     match each:
+        case Tagged(member, tag):
+            return _pack(member) + tag
+        case Span():
+            raise TypeError("a span has two keys")
         case PortElement(address, protocol, port):
             return address.to_bytes() + _pack(Service(protocol, port))
         case Service(protocol, port):
@@ -105,39 +116,31 @@ def _decode_lookup(key: bytes, user_data: bytes) -> Allowed:
     return Allowed(Lookup(pod, name, address), state == _STATES[True])
 
 
-def _encode_blocks(family: Family, blocks: Iterable[Prefix]) -> Iterator[bytes]:
-    """The start of each interval, and the first address after it. Adjacent intervals are merged."""
-    edges: list[int] = []
-    for block in coalesce(blocks):
-        if edges and edges[-1] == block.address:
-            edges.pop()
-        else:
-            edges.append(block.address)
-        edges.append(block.end)
-    for position, edge in enumerate(edges):
-        if edge < 1 << family.bits:
-            key = edge.to_bytes(family.octets, "big")
-            yield element(key, ends_interval=position % 2 == 1)
+def _octets(kind: SetKind) -> int:
+    return 2 if kind.holds is Holds.RANGES else kind.family.octets
 
 
-def _decode_blocks(family: Family, listed: Iterable[dict[int, bytes]]) -> Iterator[Prefix]:
+def _encode_spans(octets: int, spans: Iterable[Span]) -> Iterator[bytes]:
+    """The start of each span, and the first number after it. No two of them touch."""
+    for start, end in spans:
+        yield element(start.to_bytes(octets, "big"))
+        if end < 1 << 8 * octets:
+            yield element(end.to_bytes(octets, "big"), ends_interval=True)
+
+
+def _decode_spans(octets: int, listed: Iterable[dict[int, bytes]]) -> Iterator[Span]:
     edges = sorted(int.from_bytes(_key(each), "big") for each in listed)
     if len(edges) % 2:
-        edges.append(1 << family.bits)
-    for start, end in zip(edges[::2], edges[1::2], strict=True):
-        yield from cover(family, start, end)
+        edges.append(1 << 8 * octets)
+    return map(Span, edges[::2], edges[1::2])
 
 
 def _decode(kind: SetKind, attributes: dict[int, bytes]) -> Element:
     key, width = _key(attributes), kind.family.octets
-    if kind.holds is Holds.SERVICES:
-        return _decode_service(key)
     if kind.holds is Holds.LOOKUPS:
         return _decode_lookup(key, attributes.get(6, b""))
     address = Prefix.from_bytes(key[:width], width * 8)
     match kind.holds:
-        case Holds.PORTS:
-            return PortElement(address, *_decode_service(key[width:]))
         case Holds.PAIRS:
             return Pair(address, Prefix.from_bytes(key[width : 2 * width], width * 8))
         case Holds.CHAINS:
@@ -145,6 +148,16 @@ def _decode(kind: SetKind, attributes: dict[int, bytes]) -> Element:
             return Led(address, wire.read_text(found[2]))
         case _:
             return address
+
+
+def _decode_member(kind: SetKind, key: bytes) -> SetElement:
+    if kind.holds is Holds.SERVICES:
+        return _decode_service(key)
+    width = kind.family.octets
+    address = Prefix.from_bytes(key[:width], width * 8)
+    if kind.holds is Holds.PORTS:
+        return PortElement(address, *_decode_service(key[width:]))
+    return address
 
 
 def _decode_service(key: bytes) -> Service:

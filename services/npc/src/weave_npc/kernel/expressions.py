@@ -17,19 +17,21 @@ from weave_netlink.conntrack import FIRST_CLIENT_PORT
 from weave_netlink.nftables import Code, Type, big, decide, expression, register
 from weave_npc.core.enforcement.local_pods import SELF
 from weave_npc.core.enforcement.rules import (
+    AddressBetween,
     AddressIn,
     Condition,
     End,
     Kind,
     MidStream,
+    PortAmong,
     PortIn,
     PortIs,
     Rule,
     SamePod,
     ServiceIn,
     ToThisNode,
-    set_name,
 )
+from weave_npc.core.enforcement.sets import NamedSet
 from weave_npc.core.facts import Protocol
 from weave_npc.core.policies.policy import Direction
 
@@ -43,7 +45,7 @@ JUDGED_LABELS = {Direction.INGRESS: 98, Direction.EGRESS: 99}
 # The bit of a connection whose first answer is in the record.
 RECORDED_LABEL = 100
 
-_CODES = {Kind.ACCEPT: Code.ACCEPT, Kind.GOTO: Code.GOTO, Kind.JUMP: Code.JUMP}
+_CODES = {kind: Code[kind.name] for kind in Kind}
 # Offset in the network header.
 _ADDRESS = {
     (Family.IPV4, End.SOURCE): 12,
@@ -54,12 +56,15 @@ _ADDRESS = {
 _FAMILY = {Family.IPV4: 2, Family.IPV6: 10}
 _NEXT_HOP = {Family.IPV4: 1, Family.IPV6: 2}
 _NETWORK, _TRANSPORT = 1, 2
-_IIFNAME, _OIFNAME, _NFPROTO, _L4PROTO = 6, 7, 15, 16
+_MARK, _IIFNAME, _OIFNAME, _NFPROTO, _L4PROTO = 3, 6, 7, 15, 16
 _EQUAL, _NOT_EQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
 _ESTABLISHED_OR_RELATED, _NEW, _UNTRACKED = 2 | 4, 8, 64
 _SYN = 2
+# The rules of a chain repeat many parts.
+_RECENT = 256
 _CT_STATE, _CT_DIRECTION, _CT_LABELS = 0, 1, 13
 _FIB_SOURCE, _FIB_DESTINATION, _FIB_TYPE, _LOCAL = 1, 2, 3, 2
+_decide = functools.lru_cache(maxsize=_RECENT)(decide)
 
 
 def rule_expressions(rule: Rule) -> bytes:
@@ -67,7 +72,7 @@ def rule_expressions(rule: Rule) -> bytes:
     parts = [condition_expressions(condition) for condition in rule.conditions]
     if rule.counter:
         parts.append(count(rule.counter))
-    parts.append(decide(_CODES[rule.verdict.kind], rule.verdict.chain))
+    parts.append(_decide(_CODES[rule.verdict.kind], rule.verdict.chain))
     return b"".join(parts)
 
 
@@ -76,23 +81,25 @@ def condition_expressions(condition: Condition) -> bytes:
     match condition:
         case AddressIn(end, members, is_negated):
             loaded = is_family(members.family) + address(end, members.family, 0)
-            return loaded + _lookup(set_name(members), is_negated=is_negated)
-        case PortIn(members, is_copy=True):
-            key = _member(members.family) + _port_key(members.family.octets)
-            return key + _lookup(set_name(members))
-        case PortIn(members):
-            return is_in([End.DESTINATION], members.family, set_name(members), with_port=True)
+            return loaded + _is_member(members, members.family.octets, is_negated=is_negated)
+        case AddressBetween(end, family, first, last):
+            loaded = is_family(family) + address(end, family, 0)
+            return loaded + _is_between(first, last, family.octets)
+        case PortIn(members, is_copy):
+            family = members.family
+            pod = is_family(family) + address(End.DESTINATION, family, 0)
+            key = (_member(family) if is_copy else pod) + _port_key(family.octets)
+            return key + _is_member(members, family.octets + 8)
         case ServiceIn(members):
-            return _port_key(0) + _lookup(set_name(members))
+            return _port_key(0) + _is_member(members, 8)
+        case PortAmong(protocol, members):
+            loaded = is_protocol(PROTOCOLS[protocol]) + payload(_TRANSPORT, 2, 2)
+            return loaded + _is_member(members, 4)
         case PortIs(protocol, first, last):
             asked = is_protocol(PROTOCOLS[protocol])
             if condition.is_any:
                 return asked
-            asked += payload(_TRANSPORT, 2, 2)
-            if first == last:
-                return asked + compare(_EQUAL, struct.pack(">H", first))
-            low, high = struct.pack(">H", first), struct.pack(">H", last)
-            return asked + compare(_AT_LEAST, low) + compare(_AT_MOST, high)
+            return asked + payload(_TRANSPORT, 2, 2) + _is_between(first, last, 2)
         case SamePod(family):
             return is_in([End.SOURCE, End.DESTINATION], family, f"{SELF}{family}")
         case ToThisNode():
@@ -101,6 +108,28 @@ def condition_expressions(condition: Condition) -> bytes:
             flags = payload(_TRANSPORT, 13, 1) + masked(bytes([_SYN]))
             is_new = tracking(_CT_STATE) + has_bits(struct.pack("=I", _NEW))
             return is_new + is_protocol(PROTOCOLS[Protocol.TCP]) + flags + compare(_EQUAL, b"\0")
+
+
+def _is_between(first: int, last: int, octets: int) -> bytes:
+    low, high = first.to_bytes(octets, "big"), last.to_bytes(octets, "big")
+    if low == high:
+        return compare(_EQUAL, low)
+    return compare(_AT_LEAST, low) + compare(_AT_MOST, high)
+
+
+def _is_member(named: NamedSet, loaded_bytes: int, *, is_negated: bool = False) -> bytes:
+    """The loaded key is in a set. The key of a tagged set first gets the tag."""
+    tag, key = named.tag, b""
+    for at in range(0, len(tag), 4):
+        # The value is the end of the expression.
+        key += _constant(loaded_bytes + at)[:-4] + tag[at : at + 4]
+    return key + _lookup(named.home, is_negated=is_negated)
+
+
+@functools.cache
+def _constant(offset: int) -> bytes:
+    """Loads zero. nft cannot read a constant in a key, so it is a mark without its bits."""
+    return meta(_MARK, offset) + masked(bytes(4), offset)
 
 
 def reset() -> bytes:
@@ -226,6 +255,7 @@ def is_multicast_from(sources: Prefix) -> bytes:
     return b"".join(parts)
 
 
+@functools.lru_cache(maxsize=_RECENT)
 def count(counter: str) -> bytes:
     """Counts with a named counter."""
     return expression("objref", wire.text(2, counter), big(1, 1))
@@ -245,12 +275,10 @@ def pair_key(family: Family) -> bytes:
     return is_family(family) + source + destination
 
 
-def is_in(ends: Sequence[End], family: Family, name: str, *, with_port: bool = False) -> bytes:
-    """The addresses at some ends of the packet are in a set, perhaps with protocol and port."""
+def is_in(ends: Sequence[End], family: Family, name: str) -> bytes:
+    """The addresses at some ends of the packet are in a set."""
     width = family.octets
     loaded = [address(end, family, number * width) for number, end in enumerate(ends)]
-    if with_port:
-        loaded.append(_port_key(len(ends) * width))
     return is_family(family) + b"".join(loaded) + _lookup(name)
 
 
@@ -349,11 +377,13 @@ def masked(mask: bytes, offset: int = 0) -> bytes:
     )
 
 
+@functools.lru_cache(maxsize=_RECENT)
 def compare(operation: int, value: bytes) -> bytes:
     """Compares the loaded value."""
     return expression("cmp", big(1, 1), big(2, operation), _data(3, value))
 
 
+@functools.lru_cache(maxsize=_RECENT)
 def _lookup(name: str, *, verdicts: bool = False, is_negated: bool = False) -> bytes:
     parts = [wire.text(1, name), big(2, 1)]
     if verdicts:

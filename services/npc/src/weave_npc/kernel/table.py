@@ -16,7 +16,8 @@ from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.local_pods import FIXED_SETS, FROM, TO, Protected
-from weave_npc.core.enforcement.rules import ACCEPT, Chain, LookupSet, Rule, set_name
+from weave_npc.core.enforcement.rules import ACCEPT, Chain, Rule
+from weave_npc.core.enforcement.sets import LookupSet
 from weave_npc.core.enforcement.table import (
     Change,
     Holds,
@@ -67,7 +68,7 @@ class PolicyTable:
         messages = self._messages
         empty = Table(sets={name: SetContent(kind) for name, kind in FIXED_SETS.items()})
         requests = [messages.table(), messages.delete_table(), *self._base(frozenset())]
-        requests += self._requests(diff(empty, desired), frozenset)
+        requests += self._requests(messages, diff(empty, desired), frozenset)
         for side, family in product((TO, FROM), Family):
             pods = (each for each in protected.get(side, ()) if each.family is family)
             requests += messages.add_elements(base.late_set(side, family), elements.encode(pods))
@@ -87,7 +88,7 @@ class PolicyTable:
 
     def carry_out(self, change: Change) -> None:
         """Carries out one transaction. If it raises NetlinkError, nothing has changed."""
-        self._socket.commit(list(self._requests(change, self._set_names)))
+        self._socket.commit(list(self._requests(self._messages, change, self._set_names)))
 
     def read(self, desired: Table) -> Table:
         """The kernel's part of all that policies need, comparable with `desired`."""
@@ -101,13 +102,27 @@ class PolicyTable:
         found = Table(counters, sets, self._chains(desired.chains))
         return self._with_reading(found, desired.reading) if desired.reading else found
 
+    def would_take(self, trial: Table) -> bool:
+        """Whether the kernel takes these objects in a table of their own. It leaves nothing."""
+        messages = Messages(features.TABLE)
+        requests = self._requests(messages, diff(Table(), trial), frozenset)
+        try:
+            self._socket.commit([messages.table(), *requests, messages.delete_table()])
+        except OSError:
+            return False
+        return True
+
+    def chain_names(self) -> frozenset[str]:
+        """Those of all chains that the table has."""
+        return self._names(Kind.GET_CHAIN, 3)
+
     def lookups(self) -> list[Allowed]:
         """The allowed lookups that the table has."""
         there = self._set_names()
         return [
             each
             for family in Family
-            if (name := set_name(LookupSet(family))) in there
+            if (name := LookupSet(family).name) in there
             for each in self._content(name, SetContent(SetKind(Holds.LOOKUPS, family))).elements
             if isinstance(each, Allowed)
         ]
@@ -192,18 +207,19 @@ class PolicyTable:
             return answer_rules.removal(self._messages)
         return answer_rules.writing(self._messages, reading, sets)
 
-    def _requests(self, change: Change, sets: Callable[[], frozenset[str]]) -> Iterator[Request]:
-        messages = self._messages
+    def _requests(
+        self, messages: Messages, change: Change, sets: Callable[[], frozenset[str]]
+    ) -> Iterator[Request]:
         yield from map(messages.counter, change.new_counters)
         for name, content in change.new_sets.items():
             yield elements.declare(messages, name, content.kind)
             yield from messages.add_elements(name, elements.encode_content(content))
         yield from map(messages.chain, change.new_chains)
         for name, chain in change.new_chains.items():
-            yield from self._rules_of(name, chain)
+            yield from _rules_of(messages, name, chain)
         for name, chain in change.other_rules.items():
             yield messages.flush_chain(name)
-            yield from self._rules_of(name, chain)
+            yield from _rules_of(messages, name, chain)
         if change.new_reading or change.ends_reading:
             yield from self._reading_requests(change.new_reading, sets())
         for name, content in change.other_blocks.items():
@@ -219,9 +235,6 @@ class PolicyTable:
         yield from map(messages.delete_set, change.old_sets)
         yield from map(messages.delete_counter, change.old_counters)
 
-    def _rules_of(self, name: str, chain: Chain) -> Iterator[Request]:
-        return (self._messages.rule(name, rule_expressions(rule)) for rule in chain)
-
     def _content(self, name: str, desired: SetContent) -> SetContent:
         messages = self._socket.dump(self._messages.dump_elements(name))
         found = SetContent(desired.kind, elements.decode(desired.kind, messages))
@@ -232,7 +245,7 @@ class PolicyTable:
         """The chains of policies. Rules that match the desired ones are returned as such."""
         rules = self._rules()
         found: dict[str, Chain] = {}
-        for name in self._names(Kind.GET_CHAIN, 3) - base.chains().keys():
+        for name in self.chain_names() - base.chains().keys():
             chain = desired.get(name, ())
             is_right = list(map(rule_expressions, chain)) == [r for r, _ in rules.get(name, ())]
             found[name] = chain if is_right else (_FOREIGN,)
@@ -264,3 +277,7 @@ class PolicyTable:
             # Older kernels list the objects of all tables.
             if wire.read_text(attributes[1]) == TABLE:
                 yield attributes
+
+
+def _rules_of(messages: Messages, name: str, chain: Chain) -> Iterator[Request]:
+    return (messages.rule(name, rule_expressions(rule)) for rule in chain)

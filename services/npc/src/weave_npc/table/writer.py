@@ -20,6 +20,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.local_pods import Protected
 from weave_npc.core.enforcement.table import Change, Table, diff
 from weave_npc.core.names.lookups import Allowed
+from weave_npc.table.culprits import Culprits
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.table_thread import TableInKernel, TableThread
 from weave_runtime.tasks.backoff import Backoff
@@ -71,6 +72,7 @@ class Writer:
         self._prepare = prepare
         self._enforcement = enforcement
         self._table = TableThread(open_table)
+        self._culprits = Culprits(enforcement, self._table, interval_s)
         self._wanted = asyncio.Event()
         self._waiters: list[asyncio.Future[None]] = []
         # A change is settled only after all that were taken before it.
@@ -87,6 +89,8 @@ class Writer:
         # That of our own transactions. None: the table is not open yet.
         self._port: int | None = None
         self._is_first = True
+        # The kernel has refused the last change.
+        self._is_behind = False
         self._file = file
         # 0: no table is known to be ours.
         self._identity, age_s = file.former()
@@ -173,6 +177,7 @@ class Writer:
                     await self._table.run(lambda table: table.carry_out(change))
                 except OSError as error:
                     log.warning("the kernel refused a change: %s", error)
+                    self._is_behind = True
                     return False
                 finally:
                     self.transactions.add(time.monotonic() - started)
@@ -184,12 +189,14 @@ class Writer:
         """Writes the next change, compares the whole table, and repairs it."""
         async with self._turn:
             try:
-                change, waiting = await self._take()
-                desired, protected = self._enforcement.table(), self._enforcement.protected
-                # A packet can pass between two tables, so one error does not replace a good one.
-                may_replace = bool(self.keeper.failure or changed_at)
-                work = partial(self._repair, change, desired, protected, may_replace=may_replace)
-                differences = await self._table.run(work)
+                self._culprits.pardon()
+                try:
+                    differences, waiting = await self._compare(changed_at)
+                except OSError as error:
+                    if not await self._culprits.refuse(error):
+                        raise
+                    self._is_behind = True
+                    differences, waiting = await self._compare(changed_at)
             except Exception as error:
                 # Any error may leave pods without their policies. The keeper reports it.
                 await self._fail(error, is_changed=bool(changed_at or self.keeper.changed_at))
@@ -200,11 +207,24 @@ class Writer:
                 self._affected |= self._enforcement.local
             # At the start, other differences come from policies that changed while npc was down.
             repaired = [] if self._is_first and differences != [_WHOLE] else differences
+            protected = self._enforcement.protected
             if protected and not all(each.startswith(_SURPLUS) for each in repaired):
                 self._report_gap(changed_at or self.keeper.changed_at)
             self.failure, self._is_first, self._unwatched_since = "", False, None
+            self._is_behind = False
             self._settle(waiting)
             return repaired
+
+    async def _compare(self, changed_at: float | None) -> tuple[list[str], int]:
+        """Returns the differences, and the number of those who wait for this change."""
+        change, waiting = await self._take()
+        # After a refusal and before the first success, the kernel lacks what the change builds on.
+        change = Change() if self._is_behind or self.failure else change
+        desired, protected = self._enforcement.table(), self._enforcement.protected
+        # A packet can pass between two tables, so one error does not replace a good one.
+        may_replace = bool(self.keeper.failure or changed_at)
+        work = partial(self._repair, change, desired, protected, may_replace=may_replace)
+        return await self._table.run(work), waiting
 
     async def _fail(self, error: Exception, *, is_changed: bool) -> None:
         self.failure = str(error) if isinstance(error, OSError) else repr(error)
@@ -227,8 +247,7 @@ class Writer:
         differences = [_WHOLE]
         if not self._is_lost(table):
             try:
-                # Before the first success, the kernel lacks what the change builds on.
-                differences = _correct(table, Change() if self.failure else change, desired)
+                differences = _correct(table, change, desired)
             except (OSError, LookupError, ValueError) as error:
                 if not may_replace:
                     raise

@@ -10,15 +10,29 @@ those is in a block, and none is in an exception. There are two other cases:
 
 from __future__ import annotations
 
-from dataclasses import replace
-from functools import lru_cache
+from bisect import bisect_left
+from collections.abc import Collection, Iterator
+from itertools import chain
+from typing import NamedTuple
 
-from weave_model.prefix import Prefix, subtract
+from weave_model.prefix import Prefix
+from weave_npc.core import spans
 from weave_npc.core.facts import Node
-from weave_npc.core.policies.policy import Networks, Peer, Policy, Rule
+from weave_npc.core.policies.networks import Networks, position
+from weave_npc.core.spans import Edges
 
-# A limit, because blocks of deleted policies stay until a node changes.
-_CACHED_BLOCKS = 1024
+
+class _Sorted(NamedTuple):
+    """Sorted positions of addresses, each with that of its overlay address."""
+
+    keys: list[int]
+    overlay: list[int]
+
+    def within(self, edges: Edges) -> Iterator[int]:
+        return chain.from_iterable(
+            self.overlay[bisect_left(self.keys, start) : bisect_left(self.keys, end)]
+            for start, end in spans.pairs(edges)
+        )
 
 
 class OverlayAddresses:
@@ -26,13 +40,14 @@ class OverlayAddresses:
 
     def __init__(self) -> None:
         self._known_as: dict[Prefix, tuple[Prefix, ...]] = {}
-        self._converted = lru_cache(_CACHED_BLOCKS)(self._convert)
+        # The overlay addresses, and those of the Node objects. None: a node has changed since.
+        self._sorted: tuple[_Sorted, _Sorted] | None = None
 
     def follow(self, before: Node | None, after: Node | None) -> None:
         """Takes the change of one node."""
         old, new = known_as(before), known_as(after)
         if old != new or not new.items() <= self._known_as.items():
-            self._converted.cache_clear()
+            self._sorted = None
         for address, meant in old.items():
             # Another node may have got the address already.
             if self._known_as.get(address) == meant:
@@ -42,30 +57,36 @@ class OverlayAddresses:
     def matches(self, networks: Networks, address: Prefix) -> bool:
         """Whether the blocks mean the address of a packet."""
         meant = self._known_as.get(address)
-        if meant is None or address in networks.hosts or address in networks.holes:
+        if meant is None or position(address) in networks.hosts:
             return networks.contains(address)
-        is_excepted = any(hole.contains(each) for hole in networks.holes for each in meant)
+        is_excepted = any(spans.has(networks.excepted, position(each)) for each in meant)
         return not is_excepted and any(map(networks.contains, meant))
 
-    def for_packets(self, policy: Policy) -> Policy:
-        """The policy with blocks that have exactly the addresses that match."""
-        return replace(
-            policy,
-            ingress=policy.ingress and tuple(map(self._rule, policy.ingress)),
-            egress=policy.egress and tuple(map(self._rule, policy.egress)),
+    def for_packets(self, peers: Collection[Networks]) -> Edges:
+        """Returns exactly the addresses that match one of the peers."""
+        if self._sorted is None:
+            self._sorted = self._sort()
+        overlay, meant = self._sorted
+        listed = spans.joined(span for each in peers for span in spans.pairs(each.edges))
+        inside, matching = set(overlay.within(listed)), set[int]()
+        for each in peers if overlay.keys else ():
+            by_node = set(meant.within(each.edges)).difference(meant.within(each.excepted))
+            if by_node or inside:
+                exact = inside & each.hosts
+                matching |= (by_node - each.hosts) | {a for a in exact if spans.has(each.edges, a)}
+        added, removed = (
+            [(a, a + 1) for a in each] for each in (matching - inside, inside - matching)
         )
+        return spans.without(spans.joined((*spans.pairs(listed), *added)), spans.joined(removed))
 
-    def _rule(self, rule: Rule) -> Rule:
-        return replace(rule, peers=rule.peers and tuple(map(self._peer, rule.peers)))
-
-    def _peer(self, peer: Peer) -> Peer:
-        return self._converted(peer) if isinstance(peer, Networks) else peer
-
-    def _convert(self, peer: Networks) -> Networks:
-        matching = {each for each in self._known_as if self.matches(peer, each)}
-        return Networks(
-            tuple(subtract([*peer.blocks, *matching], self._known_as.keys() - matching))
+    def _sort(self) -> tuple[_Sorted, _Sorted]:
+        overlay = sorted(map(position, self._known_as))
+        meant = sorted(
+            (position(each), position(address))
+            for address, listed in self._known_as.items()
+            for each in listed
         )
+        return _Sorted(overlay, overlay), _Sorted([k for k, _ in meant], [a for _, a in meant])
 
 
 def known_as(node: Node | None) -> dict[Prefix, tuple[Prefix, ...]]:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Self
 
 from weave_model.prefix import Prefix
-from weave_npc.core.cluster.membership import Membership, Move
+from weave_npc.core.cluster.groups import GroupIndex, PodMasks, is_member
 from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
 from weave_npc.core.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
 from weave_npc.core.names.lookups import Allowed, Lookups
@@ -16,8 +16,8 @@ from weave_npc.core.policies.policy import (
     PodGroup,
     Policy,
     PolicyRef,
-    pod_groups,
 )
+from weave_npc.core.sharing import trim
 
 
 class World:
@@ -43,12 +43,15 @@ class World:
         self.policies: dict[PolicyRef, Policy] = {}
         # Gets each pod before it is replaced or removed.
         self.on_departure: Callable[[Pod], None] | None = None
-        self._membership = Membership()
+        self._pods: dict[PodKey, Pod] = {}
+        self._namespaces: dict[str, Labels] = {}
+        self._pods_in: dict[str, dict[PodKey, Pod]] = {}
         # The addresses of all nodes. None: not collected since their last change.
         self._of_nodes: set[Prefix] | None = None
         # The newest pod comes last.
         self._at_address: dict[Prefix, tuple[PodKey, ...]] = {}
-        self._by_subject: dict[PodGroup, tuple[PolicyRef, ...]] = {}
+        self._by_subject: dict[PodGroup, dict[PolicyRef, Policy]] = {}
+        self._subjects = GroupIndex()
 
     @classmethod
     def of(
@@ -72,25 +75,30 @@ class World:
             world.put_policy(policy)
         return world
 
-    def put_pod(self, pod: Pod) -> list[Move]:
+    def put_pod(self, pod: Pod) -> None:
         """Adds or replaces a pod."""
         self._forget_addresses(pod.key)
         for address in pod.addresses:
             self._at_address[address] = (*self._at_address.get(address, ()), pod.key)
-        return self._membership.put_pod(pod)
+        self._pods[pod.key] = self._pods_in.setdefault(pod.key.namespace, {})[pod.key] = pod
 
-    def remove_pod(self, key: PodKey) -> list[Move]:
+    def remove_pod(self, key: PodKey) -> None:
         """Removes a pod; an unknown one changes nothing."""
         self._forget_addresses(key)
-        return self._membership.remove_pod(key)
+        if self._pods.pop(key, None) is None:
+            return
+        del self._pods_in[key.namespace][key]
+        if not self._pods_in[key.namespace]:
+            del self._pods_in[key.namespace]
+        trim(len(self._pods) + len(self.policies))
 
-    def put_namespace(self, namespace: Namespace) -> list[Move]:
+    def put_namespace(self, namespace: Namespace) -> None:
         """Adds or replaces a namespace."""
-        return self._membership.put_namespace(namespace)
+        self._namespaces[namespace.name] = namespace.labels
 
-    def remove_namespace(self, name: str) -> list[Move]:
-        """Removes a namespace; an unknown one changes nothing."""
-        return self._membership.remove_namespace(name)
+    def remove_namespace(self, name: str) -> None:
+        """Removes a namespace. Its pods stay, and belong only to groups that name it."""
+        self._namespaces.pop(name, None)
 
     def put_node(self, node: Node) -> None:
         """Adds or replaces a node."""
@@ -105,15 +113,15 @@ class World:
 
     def put_policy(self, policy: Policy) -> None:
         """Adds or replaces a policy."""
-        # The new groups first: those that stay in use keep their members.
-        self._membership.use(pod_groups(policy))
         self.remove_policy(policy.ref)
         self.policies[policy.ref] = policy
         if any(map(policy.denies, Direction)):
             self.denying[policy.ref] = policy
         if policy.names:
             self.naming[policy.ref] = policy
-        self._by_subject[policy.subject] = (*self._having(policy.subject), policy.ref)
+        if policy.subject not in self._by_subject:
+            self._subjects.add(policy.subject)
+        self._by_subject.setdefault(policy.subject, {})[policy.ref] = policy
 
     def remove_policy(self, ref: PolicyRef) -> None:
         """Removes a policy; an unknown one changes nothing."""
@@ -122,28 +130,26 @@ class World:
             return
         self.denying.pop(ref, None)
         self.naming.pop(ref, None)
-        others = tuple(each for each in self._having(policy.subject) if each != ref)
-        if others:
-            self._by_subject[policy.subject] = others
-        else:
+        del self._by_subject[policy.subject][ref]
+        if not self._by_subject[policy.subject]:
             del self._by_subject[policy.subject]
-        self._membership.release(pod_groups(policy))
+            self._subjects.remove(policy.subject)
 
     @property
     def pods(self) -> Mapping[PodKey, Pod]:
         """All pods."""
-        return self._membership.pods
+        return self._pods
 
     @property
     def namespaces(self) -> Mapping[str, Labels]:
         """The labels of all namespaces."""
-        return self._membership.namespaces
+        return self._namespaces
 
     def pods_at(self, address: Prefix) -> Sequence[Pod]:
         """The pods with an address, the newest first. There are two for a moment
         when an address moves."""
         keys = reversed(self._at_address.get(address, ()))
-        return [self._membership.pods[key] for key in keys]
+        return [self._pods[key] for key in keys]
 
     def is_unknown(self, address: Prefix) -> bool:
         """Whether any pod could have an address: neither a node nor a pod of a known namespace
@@ -167,23 +173,29 @@ class World:
     def lacks_namespace(self, pod: PodKey) -> bool:
         """Whether the object of a pod has come before that of its namespace."""
         is_missing = pod.namespace not in self.namespaces and pod.namespace not in (ISOLATED, OPEN)
-        return is_missing and bool(self.pod_space.blocks)
+        return is_missing and bool(self.pod_space.listed)
 
-    def keep(self, group: PodGroup) -> None:
-        """Keeps the members of a group up to date, also without a policy that names it."""
-        self._membership.use([group])
+    def pods_in(self, namespace: str) -> Collection[Pod]:
+        """Returns the pods of a namespace."""
+        return self._pods_in.get(namespace, {}).values()
 
-    def drop(self, group: PodGroup) -> None:
-        """Ends one `keep`."""
-        self._membership.release([group])
+    def masks(self, groups: Collection[PodGroup], *, of_all_pods: bool = False) -> PodMasks:
+        """Prepares questions about these groups. The answers hold until the world changes."""
+        named = {group.namespaces for group in groups}
+        if of_all_pods or not all(isinstance(each, str) for each in named):
+            pods = list(self._pods.values())
+        else:
+            pods = [pod for each in named for pod in self.pods_in(str(each))]
+        return PodMasks(pods, self._namespaces, groups)
 
     def members(self, group: PodGroup) -> Iterable[PodKey]:
-        """The pods of a group that a policy names."""
-        return self._membership.members(group)
+        """The pods of a group. For many groups, `masks` is faster."""
+        masks = self.masks([group])
+        return (pod.key for pod in masks.pods(masks.of([group])))
 
     def is_member(self, pod: PodKey, group: PodGroup) -> bool:
-        """Whether a pod belongs to a group that a policy names."""
-        return pod in self._membership.members(group)
+        """Whether a pod belongs to a group."""
+        return pod in self._pods and is_member(self._pods[pod], group, self._namespaces)
 
     def may_select(self, namespace: str) -> bool:
         """Whether a policy could select a pod of a namespace, whatever its labels are."""
@@ -202,11 +214,22 @@ class World:
         Staged ones are among them only if they are asked for. While the namespace is not known,
         the Deny rules of all policies that might select the pod apply.
         """
-        policies = [
-            self.policies[ref]
-            for group in self._membership.groups_of(pod)
-            for ref in self._having(group)
-        ]
+        found = self._pods.get(pod)
+        candidates = self._subjects.candidates(found) if found else ()
+        subjects = (g for g in candidates if found and is_member(found, g, self._namespaces))
+        return self.in_order(pod, subjects, staged=staged)
+
+    def possible_subjects(self, pods: Iterable[Pod]) -> list[PodGroup]:
+        """Returns the groups by which policies select any of these pods, and some others."""
+        return self._subjects.candidates(*pods)
+
+    def having(self, subject: PodGroup) -> Collection[Policy]:
+        """Returns the policies that select exactly this group."""
+        return self._by_subject.get(subject, {}).values()
+
+    def in_order(self, pod: PodKey, subjects: Iterable[PodGroup], *, staged: bool) -> list[Policy]:
+        """Does the same as `selecting`, for some of the pod's subjects."""
+        policies = [policy for subject in subjects for policy in self.having(subject)]
         if self.lacks_namespace(pod) and pod in self.pods:
             labels = self.pods[pod].labels
             policies += (
@@ -215,12 +238,8 @@ class World:
         wanted = (policy for policy in policies if staged or not policy.is_staged)
         return sorted(wanted, key=lambda policy: policy.order)
 
-    def _having(self, subject: PodGroup) -> tuple[PolicyRef, ...]:
-        """The policies that select exactly this group."""
-        return self._by_subject.get(subject, ())
-
     def _forget_addresses(self, key: PodKey) -> None:
-        pod = self._membership.pods.get(key)
+        pod = self._pods.get(key)
         if pod is not None and self.on_departure:
             self.on_departure(pod)
         for address in pod.addresses if pod is not None else ():

@@ -6,12 +6,11 @@ Chains are shared: each is there as long as another chain or a pod leads to it.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from weave_npc.core.enforcement.compiler import Chains
 from weave_npc.core.enforcement.members import MemberSets
-from weave_npc.core.enforcement.rules import AddressIn, Chain, NamedSet, PortIn, ServiceIn
+from weave_npc.core.enforcement.rules import Chain, sets_of
 
 
 @dataclass(slots=True)
@@ -19,7 +18,6 @@ class Turnover:
     """Parts that are used now, and parts that are not used any more."""
 
     chains: Chains = field(default_factory=dict)
-    sets: dict[NamedSet, None] = field(default_factory=dict)
     counters: set[str] = field(default_factory=set)
 
 
@@ -29,6 +27,7 @@ class SharedChains:
     def __init__(self, sets: MemberSets) -> None:
         self._sets = sets
         self.chains: dict[str, Chain] = {}
+        self.rules = 0
         self.counters: Counter[str] = Counter()
         self._uses: Counter[str] = Counter()
 
@@ -38,9 +37,9 @@ class SharedChains:
         if self._uses[first] > 1:
             return
         chain = self.chains[first] = came.chains[first] = chains[first]
-        for named in _sets_of(chain):
-            if self._sets.use(named):
-                came.sets[named] = None
+        self.rules += len(chain)
+        for named in sets_of(chain):
+            self._sets.use(named)
         for rule in chain:
             if rule.counter:
                 self.counters[rule.counter] += 1
@@ -56,9 +55,9 @@ class SharedChains:
             return
         del self._uses[first]
         chain = went.chains[first] = self.chains.pop(first)
-        for named in _sets_of(chain):
-            if self._sets.release(named):
-                went.sets[named] = None
+        self.rules -= len(chain)
+        for named in sets_of(chain):
+            self._sets.release(named)
         for rule in chain:
             if rule.counter:
                 self.counters[rule.counter] -= 1
@@ -67,10 +66,3 @@ class SharedChains:
                     went.counters.add(rule.counter)
             if rule.verdict.chain in self._uses:
                 self.release(rule.verdict.chain, went)
-
-
-def _sets_of(chain: Chain) -> Iterator[NamedSet]:
-    for rule in chain:
-        for condition in rule.conditions:
-            if isinstance(condition, AddressIn | PortIn | ServiceIn):
-                yield condition.members

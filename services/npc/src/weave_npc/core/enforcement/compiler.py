@@ -1,56 +1,51 @@
 """Policies as chains of rules.
 
 A packet that begins a connection goes through the chains of its source. If they accept it, another
-hook sends it through those of its destination. One direction of a pod is one list of chains, the
-pod's *profile*:
+hook sends it through those of its destination. One direction of a pod is one chain, the pod's
+*profile*, with these parts:
 
-| chain     | what it has                                          | what follows       |
-|-----------|------------------------------------------------------|--------------------|
-| first     | the rules of the Admin tier                          | second             |
-| second    | jumps to the chains of NetworkPolicies for its port  | the packet drops   |
-| or second | without any, the rules of the Baseline tier          | the packet passes  |
+| part      | where it jumps                                  | if nothing decides there |
+|-----------|-------------------------------------------------|--------------------------|
+| first     | to the Admin tier, in which Pass returns        | second                   |
+| second    | to each bundle of NetworkPolicies for its port  | the packet drops         |
+| or second | without any, to the Baseline tier               | the packet passes        |
 
-Pods that the same policies select share a profile. No chain leads from one direction to the other.
-With each new rule the kernel checks all paths through the table, and there would be too many.
+A *bundle* has NetworkPolicies with the same subject. Pods share bundles, tiers and profiles, and a
+change rewrites only its own bundle. No chain leads from one direction to the other. With each new
+rule the kernel checks all paths through the table, and there would be too many.
 
 A Deny rule about pods gets a second rule for addresses whose pod is unknown; see `verdict`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from operator import itemgetter
 from typing import NamedTuple
+from zlib import crc32
 
-from weave_model.prefix import Family, Prefix, coalesce
+from weave_model.prefix import Family
 from weave_npc.core.cluster.world import World
-from weave_npc.core.enforcement import rules
+from weave_npc.core.enforcement.conditions import Conditions, ports
 from weave_npc.core.enforcement.rules import (
     ACCEPT,
-    AddressIn,
-    BlockSet,
+    RETURN,
     Chain,
     Condition,
-    End,
-    NameSet,
-    NodeSet,
-    PodSet,
-    PortIn,
-    PortIs,
-    PortSet,
     Rule,
     SamePod,
-    Service,
-    ServiceIn,
-    ServiceSet,
     ToThisNode,
     Verdict,
     goto,
     jump,
-    short_name,
+    rule_text,
 )
-from weave_npc.core.facts import Protocol
+from weave_npc.core.enforcement.selection import Selection
+from weave_npc.core.enforcement.sets import short_name
+from weave_npc.core.facts import PodKey
 from weave_npc.core.policies.policy import (
-    ALL_PODS,
     Action,
     Direction,
     Names,
@@ -65,7 +60,6 @@ from weave_npc.core.policies.policy import (
     Tier,
 )
 from weave_npc.core.policies.policy import Rule as PolicyRule
-from weave_npc.core.selector import EVERYTHING
 
 # Chains that are always there.
 LOST = "lost"
@@ -74,9 +68,11 @@ STAGED = "staged"
 # They label a connection whose packet has reached the chains of its pod, and decide nothing.
 JUDGED = {Direction.INGRESS: "judged-ingress", Direction.EGRESS: "judged-egress"}
 DROPPED = {Direction.INGRESS: "dropped-ingress", Direction.EGRESS: "dropped-egress"}
-_FAR_END = {Direction.INGRESS: End.SOURCE, Direction.EGRESS: End.DESTINATION}
-# A node has a few hundred pods, and two profiles for each of them at most.
+# A node has a few hundred pods.
 _KNOWN_PROFILES = 1024
+_BUNDLES_OF_A_SUBJECT = 64
+# A policy with more ports would have them twice.
+_PORTS_OF_A_JUMP = 16
 
 Chains = dict[str, Chain]
 
@@ -86,6 +82,11 @@ def counter_name(ref: PolicyRef) -> str:
     return short_name("allowed", str(ref))
 
 
+def bundle_number(ref: PolicyRef) -> int:
+    """Says which bundle of its subject has a NetworkPolicy."""
+    return crc32(ref.name.encode()) % _BUNDLES_OF_A_SUBJECT
+
+
 class Side(NamedTuple):
     """One direction of a pod, with the families in which the pod has addresses."""
 
@@ -93,251 +94,272 @@ class Side(NamedTuple):
     families: tuple[Family, ...]
 
 
-class Compiler:
-    """Compiles each NetworkPolicy and each profile once, until a policy changes."""
+class Compiled(NamedTuple):
+    """The chains of a pod, and what its policies need besides."""
 
-    def __init__(self, world: World | None = None) -> None:
-        self._world = world or World()
-        self._compiled: dict[PolicyRef, dict[Side, tuple[Rule, Chain]]] = {}
-        self._profiles: dict[Hashable, tuple[str, Chains]] = {}
+    firsts: dict[Direction, str]
+    chains: Chains
+    # Those that have rules for it, in their order.
+    bundles: Sequence[Bundle]
+    cluster_policies: list[Policy]
+    families: tuple[Family, ...]
+    is_selected: bool
+    judges_own_node: bool
+    staged: frozenset[Direction]
+    restricted: frozenset[Direction]
+    # None: no policy has domain names, not even a staged one.
+    names: frozenset[Names] | None
+
+
+class _Summary(NamedTuple):
+    isolated: frozenset[Direction]
+    staged: frozenset[Direction]
+    # The first policy that has a rule.
+    first: PolicyRef | None
+
+
+class _Asked(NamedTuple):
+    """All that decides the chains of a pod. Each ClusterNetworkPolicy says if it is presumed."""
+
+    families: tuple[Family, ...]
+    bundles: tuple[Bundle, ...]
+    isolated: frozenset[Direction]
+    staged: frozenset[Direction]
+    cluster_policies: tuple[tuple[PolicyRef, bool], ...]
+
+
+class Bundle:
+    """NetworkPolicies with the same subject. It is replaced when one of them changes."""
+
+    def __init__(self, policies: dict[PolicyRef, Policy]) -> None:
+        self.policies = policies
+        self.compiled: dict[Side, tuple[Rule, Chain]] = {}
+
+    @cached_property
+    def summary(self) -> _Summary:
+        """What does not depend on the side."""
+        enforced = [each for each in self.policies.values() if not each.is_staged]
+        return _Summary(
+            _directions(enforced),
+            _directions(each for each in self.policies.values() if each.is_staged),
+            min((each.ref for each in enforced if each.ingress or each.egress), default=None),
+        )
+
+
+class Compiler:
+    """Compiles each policy, bundle and profile once, and only if a pod of this node needs it."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._rules: dict[PolicyRef, dict[Hashable, tuple[Policy, Chain]]] = {}
+        self._bundles: dict[PodGroup, dict[int, Bundle]] = {}
+        self._profiles: dict[_Asked, Compiled] = {}
+
+    def follow(self, before: Policy | None, after: Policy | None) -> None:
+        """Takes the change of one policy in the world."""
+        self._profiles.clear()
+        for policy in filter(None, (before, after)):
+            if (bundles := self._bundles.get(policy.subject)) is None:
+                continue
+            former = bundles.pop(number := bundle_number(policy.ref), None)
+            policies = former.policies if former else {}
+            policies.pop(policy.ref, None)
+            if policy is after:
+                policies[policy.ref] = policy
+            if policies:
+                bundles[number] = Bundle(policies)
+            elif not bundles:
+                del self._bundles[policy.subject]
 
     def forget(self, ref: PolicyRef) -> None:
-        """A policy has changed, or is gone."""
-        self._compiled.pop(ref, None)
-        self._profiles.clear()
+        """Frees the rules of a policy that has changed, or is gone."""
+        self._rules.pop(ref, None)
 
-    def profile(self, policies: Sequence[Policy], side: Side) -> tuple[str, Chains]:
-        """The chains for a pod that these policies select, and the name of the first.
+    def jumps(self, selection: Selection) -> int:
+        """Counts the bundles with rules in the profiles of all kinds, without making any."""
+        return sum(
+            mask.bit_count() for each, mask in self._bundles_in(selection) if each.summary.first
+        )
 
-        `policies` are in the order in which they are asked.
-        """
-        asked = side, tuple((policy.ref, policy.is_presumed) for policy in policies)
-        if asked not in self._profiles:
-            if len(self._profiles) >= _KNOWN_PROFILES:
-                self._profiles.clear()
-            self._profiles[asked] = self._compile(policies, side)
-        return self._profiles[asked]
+    def pods(self, selection: Selection) -> Iterator[tuple[PodKey, Compiled]]:
+        """Yields each pod with its chains."""
+        isolated, staged = dict.fromkeys(Direction, 0), dict.fromkeys(Direction, 0)
+        ordered: list[tuple[PolicyRef, Bundle, int]] = []
+        for bundle, mask in self._bundles_in(selection):
+            summary = bundle.summary
+            for masks, directions in (isolated, summary.isolated), (staged, summary.staged):
+                for direction in directions:
+                    masks[direction] |= mask
+            if summary.first:
+                ordered.append((summary.first, bundle, mask))
+        ordered.sort(key=itemgetter(0))
+        wide = [
+            each for each in selection.subjects.items() if not isinstance(each[0].namespaces, str)
+        ]
+        for bit, families, keys in selection.kinds():
+            bundles = tuple(bundle for _, bundle, mask in ordered if mask >> bit & 1)
+            flags = [frozenset(d for d in e if e[d] >> bit & 1) for e in (isolated, staged)]
+            subjects = [subject for subject, mask in wide if mask >> bit & 1]
+            for key in keys:
+                policies = self._world.in_order(key, subjects, staged=True)
+                refs = tuple((each.ref, each.is_presumed) for each in policies)
+                asked = _Asked(families, bundles, flags[0], flags[1], refs)
+                if asked not in self._profiles:
+                    if len(self._profiles) >= _KNOWN_PROFILES:
+                        self._profiles.clear()
+                    self._profiles[asked] = self._compile(asked, policies)
+                yield key, self._profiles[asked]
 
-    def _compile(self, policies: Sequence[Policy], side: Side) -> tuple[str, Chains]:
+    def rules(
+        self, policy: Policy, side: Side, *, doubts: bool = False, accepted: Verdict = ACCEPT
+    ) -> Chain:
+        """Returns the rules of one policy. With `doubts`, they include those for unknown pods."""
+        known = self._rules.setdefault(policy.ref, {})
+        asked = side, doubts, accepted, policy.is_presumed, bool(policy.rules(side.direction))
+        if asked not in known or not (known[asked][0] is policy or known[asked][0] == policy):
+            known[asked] = policy, tuple(self._compile_rules(policy, side, doubts, accepted))
+        return known[asked][1]
+
+    def outside_of(self, pod: Compiled, names: Container[str]) -> Iterator[tuple[PolicyRef, Chain]]:
+        """Yields the rules of the pod's policies, but not those in the chains with these names."""
+        for side in (Side(direction, pod.families) for direction in Direction):
+            if pod.firsts[side.direction] in names:
+                continue
+            doubts = any(each.denies(side.direction) for each in pod.cluster_policies)
+            for policy in pod.cluster_policies:
+                rules = self.rules(policy, side, doubts=doubts)
+                if rules and chain_name(side, rules) not in names:
+                    yield policy.ref, rules
+            for bundle in pod.bundles:
+                if side in bundle.compiled and bundle.compiled[side][0].verdict.chain not in names:
+                    for policy in (each for each in bundle.policies.values() if not each.is_staged):
+                        yield policy.ref, self.rules(policy, side)
+
+    def _compile(self, asked: _Asked, listed: list[Policy]) -> Compiled:
+        policies, isolated = [each for each in listed if not each.is_staged], asked.isolated
+        is_strict = self._world.strict_node_egress and Direction.EGRESS in isolated
         chains: Chains = {}
-        concerned = [policy for policy in policies if policy.rules(side.direction) is not None]
-        admin, isolating, baseline = (
-            [policy for policy in concerned if policy.tier is tier] for tier in Tier
+        return Compiled(
+            {each: self._profile(policies, asked, each, chains) for each in Direction},
+            chains,
+            asked.bundles,
+            policies,
+            asked.families,
+            is_selected=bool(policies or isolated),
+            judges_own_node=is_strict or any(map(_names_nodes, policies)),
+            staged=asked.staged | _directions(each for each in listed if each.is_staged),
+            restricted=isolated | {d for d in Direction if any(p.denies(d) for p in policies)},
+            names=frozenset(each for policy in policies for each in policy.names)
+            if any(each.ref in self._world.naming for each in listed)
+            else None,
         )
-        admin, baseline = (
-            list(map(self._world.overlay.for_packets, tier)) for tier in (admin, baseline)
-        )
-        sees_node = any(map(judges_own_node, concerned))
-        denies = any(policy.denies(side.direction) for policy in concerned)
-        tiers = _ClusterTiers(side, self._world.pod_space if denies else Networks(()), chains)
-        if isolating:
-            second = self._isolation(isolating, side, chains, sees_node=sees_node)
+
+    def _bundles_in(self, selection: Selection) -> Iterator[tuple[Bundle, int]]:
+        """Yields each bundle with the kinds that it selects."""
+        for subject, mask in selection.subjects.items():
+            if not isinstance(subject.namespaces, str):
+                continue
+            if subject not in self._bundles:
+                found: dict[int, dict[PolicyRef, Policy]] = {}
+                for policy in self._world.having(subject):
+                    found.setdefault(bundle_number(policy.ref), {})[policy.ref] = policy
+                self._bundles[subject] = {number: Bundle(each) for number, each in found.items()}
+            for bundle in self._bundles[subject].values():
+                yield bundle, mask
+
+    def _profile(
+        self, policies: Sequence[Policy], asked: _Asked, direction: Direction, chains: Chains
+    ) -> str:
+        side = Side(direction, asked.families)
+        doubts = any(policy.denies(side.direction) for policy in policies)
+        admin = [each for each in policies if each.tier is Tier.ADMIN]
+        found = [Rule((), each) for each in self._tier(admin, side, chains, doubts, ACCEPT)]
+        if doubts and any(
+            rule.action is Action.PASS for p in admin for rule in p.rules(side.direction) or ()
+        ):
+            # An unknown pod has left the tier at a Pass rule that it might match. The tier must
+            # not deny it either, if it does not match.
+            unknown = Conditions(self._world, *side).unknown()
+            again = self._tier(admin, side, chains, doubts, RETURN) if unknown else ()
+            found += (Rule(each, verdict) for verdict in again for each in unknown)
+        if direction in asked.isolated:
+            sees_node = any(map(_names_nodes, policies))
+            found += self._isolation(asked.bundles, side, chains, sees_node=sees_node)
         else:
-            second = tiers.chain(baseline, ACCEPT)
-        if not admin:
-            return _add(chains, side, second), chains
-        following = goto(_add(chains, side, second))
-        return _add(chains, side, tiers.chain(admin, following)), chains
+            baseline = [each for each in policies if each.tier is Tier.BASELINE]
+            found += (Rule((), each) for each in self._tier(baseline, side, chains, doubts, ACCEPT))
+            found.append(Rule((), ACCEPT))
+        return _add(chains, side, tuple(found))
+
+    def _tier(
+        self,
+        policies: Iterable[Policy],
+        side: Side,
+        chains: Chains,
+        doubts: bool,
+        accepted: Verdict,
+    ) -> list[Verdict]:
+        """The jump to the ClusterNetworkPolicies of one tier, if they have any rule."""
+        tier: list[Rule] = []
+        for policy in policies:
+            rules = self.rules(policy, side, doubts=doubts, accepted=accepted)
+            # From a chain of the policy, Pass would return to the tier instead of leaving it.
+            if len(rules) <= 1 or any(rule.verdict == RETURN for rule in rules):
+                tier += rules
+            else:
+                tier.append(Rule((), jump(_add(chains, side, rules))))
+        return [jump(_add(chains, side, tuple(tier)))] if tier else []
 
     def _isolation(
-        self, policies: Iterable[Policy], side: Side, chains: Chains, *, sees_node: bool
-    ) -> Chain:
+        self, bundles: Iterable[Bundle], side: Side, chains: Chains, *, sees_node: bool
+    ) -> Iterator[Rule]:
         """The tier of NetworkPolicies. It drops each packet that none of them allows."""
-        listed = []
-        for policy in policies:
-            asked, chain = self._policy_chain(policy, side)
+        for bundle in bundles:
+            if side not in bundle.compiled:
+                bundle.compiled[side] = self._compile_bundle(bundle, side)
+            asked, chain = bundle.compiled[side]
             if chain:
                 chains[asked.verdict.chain] = chain
-                listed.append(asked)
+                yield asked
         if sees_node and side.direction is Direction.EGRESS and not self._world.strict_node_egress:
-            listed.append(Rule((ToThisNode(),), ACCEPT))
+            yield Rule((ToThisNode(),), ACCEPT)
         # The rarest comes last.
-        listed += (Rule((SamePod(family),), ACCEPT) for family in side.families)
-        return (*listed, Rule((), goto(DROPPED[side.direction])))
+        yield from (Rule((SamePod(family),), ACCEPT) for family in side.families)
+        yield Rule((), goto(DROPPED[side.direction]))
 
-    def _policy_chain(self, policy: Policy, side: Side) -> tuple[Rule, Chain]:
-        """The chain of a NetworkPolicy, and the rule that leads there."""
-        compiled = self._compiled.setdefault(policy.ref, {})
-        if side not in compiled:
-            policy = self._world.overlay.for_packets(policy)
-            counter = counter_name(policy.ref)
-            asked = _common_ports(policy, side.direction)
-            chain = tuple(
-                Rule(tuple(each for each in conditions if each not in asked), ACCEPT, counter)
-                for rule in policy.rules(side.direction) or ()
-                for conditions in _conditions(rule, side, policy.subject)
-            )
-            compiled[side] = Rule(asked, jump(chain_name(side, chain))), chain
-        return compiled[side]
+    def _compile_bundle(self, bundle: Bundle, side: Side) -> tuple[Rule, Chain]:
+        """The rule that leads to the bundle, and its chain."""
+        policies = [each for _, each in sorted(bundle.policies.items()) if not each.is_staged]
+        chain = tuple(rule for policy in policies for rule in self.rules(policy, side))
+        if asked := _common_ports(policies, side.direction):
+            chain = tuple(_without(rule, asked[0]) for rule in chain)
+        return Rule(asked, jump(chain_name(side, chain))), chain
 
-
-def _common_ports(policy: Policy, direction: Direction) -> tuple[Condition, ...]:
-    """The condition for a jump to a policy's chain, because most policies are about other ports."""
-    ports: set[PortRange] = set()
-    for rule in policy.rules(direction) or ():
-        for port in rule.ports if rule.ports is not None else (None,):
-            if not isinstance(port, PortRange) or not port.is_single:
-                return ()
-            ports.add(port)
-    [asked] = _ports(ports) if ports else [()]
-    return asked
-
-
-def judges_own_node(policy: Policy, *, is_strict: bool = False) -> bool:
-    """Whether a policy can forbid a pod to reach its own node."""
-    if policy.tier is Tier.NETWORK_POLICY:
-        return is_strict and policy.egress is not None
-    return any(
-        rule.peers is None or any(isinstance(peer, Networks | Nodes) for peer in rule.peers)
-        for rule in policy.egress or ()
-    )
-
-
-class _ClusterTiers(NamedTuple):
-    """Compiles the tiers of ClusterNetworkPolicies. Unknown pods are in `pod_space`."""
-
-    side: Side
-    pod_space: Networks
-    chains: Chains
-
-    def chain(self, policies: Iterable[Policy], following: Verdict) -> Chain:
-        """The rules of one tier, in order. Pass and the last rule lead to what follows."""
-        listed = [(p, rule) for p in policies for rule in p.rules(self.side.direction) or ()]
-        return tuple(self._rules(listed, ACCEPT, following))
-
-    def _rules(
-        self, listed: Sequence[tuple[Policy, PolicyRule]], accepted: Verdict, following: Verdict
+    def _compile_rules(
+        self,
+        policy: Policy,
+        side: Side,
+        doubts: bool,
+        accepted: Verdict,
     ) -> Iterator[Rule]:
-        verdicts = {
-            Action.ACCEPT: accepted,
-            Action.DENY: goto(DROPPED[self.side.direction]),
-            Action.PASS: following,
-        }
-        for number, (policy, rule) in enumerate(listed, 1):
-            subject = None if policy.is_presumed else policy.subject
-            counts = rule.action is Action.ACCEPT and accepted == ACCEPT
-            counter = counter_name(policy.ref) if counts else ""
-            verdict = verdicts[rule.action]
-            yield from (
-                Rule(each, verdict, counter) for each in _conditions(rule, self.side, subject)
-            )
-            if rule.action is Action.ACCEPT or not (unknown := self._if_unknown(rule, subject)):
+        conditions, rules = Conditions(self._world, *side), policy.rules(side.direction) or ()
+        subject = None if policy.is_presumed else policy.subject
+        counter = counter_name(policy.ref) if rules and accepted == ACCEPT else ""
+        # Elsewhere an unknown pod gets the same verdict, whether it passes or is accepted.
+        may_pass = policy.tier is Tier.ADMIN and accepted == ACCEPT
+        for rule in _joined(rules) if policy.tier is Tier.NETWORK_POLICY else rules:
+            if rule.action is Action.ACCEPT:
+                yield from (Rule(each, accepted, counter) for each in conditions.of(rule, subject))
                 continue
-            if rule.action is Action.PASS:
-                rest = listed[number:]
-                if accepted == following or not any(_accepts_addresses(r) for _, r in rest):
-                    continue
-                # Both must allow it: the rest of this tier, and what follows.
-                both = tuple(self._rules(rest, following, following))
-                verdict = goto(_add(self.chains, self.side, both))
-            yield from (Rule(conditions, verdict) for conditions in unknown)
-        yield Rule((), following)
-
-    def _if_unknown(
-        self, rule: PolicyRule, subject: PodGroup | None
-    ) -> list[tuple[Condition, ...]]:
-        """Where a rule might match an unknown pod, although `_conditions` do not hold."""
-        end, found = _FAR_END[self.side.direction], []
-        for family in _families(self.pod_space, self.side):
-            is_unknown = (
-                AddressIn(end, BlockSet(_of_family(self.pod_space.blocks, family), family)),
-                AddressIn(end, PodSet(ALL_PODS, family), is_negated=True),
-                AddressIn(end, NodeSet(EVERYTHING, family), is_negated=True),
-            )
-            side = Side(self.side.direction, (family,))
-            if (widened := _for_any_pod(rule, side.direction)) is not None:
-                found += [(*is_unknown, *each) for each in _conditions(widened, side, subject)]
-        return found
+            verdict = RETURN if rule.action is Action.PASS else goto(DROPPED[side.direction])
+            yield from (Rule(each, verdict) for each in conditions.of(rule, subject))
+            if doubts and (may_pass or rule.action is Action.DENY):
+                yield from (Rule(each, verdict) for each in conditions.if_unknown(rule, subject))
 
 
-def _for_any_pod(rule: PolicyRule, direction: Direction) -> PolicyRule | None:
-    """The rule without what it asks of the pod at the other end. None: it asks nothing."""
-    selects = any(isinstance(peer, PodGroup) for peer in rule.peers or ())
-    names = direction is Direction.EGRESS and any(isinstance(p, PortName) for p in rule.ports or ())
-    if not (selects or names):
-        return None
-    ports = tuple(map(PortRange, Protocol)) if names else rule.ports
-    return PolicyRule(rule.action, None if selects else rule.peers, ports)
-
-
-def _accepts_addresses(rule: PolicyRule) -> bool:
-    """Whether a rule can accept an address without a pod or node."""
-    return rule.action is Action.ACCEPT and (
-        rule.peers is None or any(isinstance(peer, Networks | Names) for peer in rule.peers)
-    )
-
-
-def _conditions(
-    rule: PolicyRule, side: Side, subject: PodGroup | None
-) -> Iterator[tuple[Condition, ...]]:
-    """The combinations of peer and port of which one must hold. No subject: it may be any pod."""
-    listed: Sequence[tuple[Condition, ...]] = [()]
-    names: list[PortName] = []
-    if rule.ports is not None:
-        listed = list(_ports([port for port in rule.ports if isinstance(port, PortRange)]))
-        names = [port for port in rule.ports if isinstance(port, PortName)]
-    for peer in rule.peers if rule.peers is not None else (None,):
-        for name in names:
-            yield from _named_port(peer, name, side, subject)
-        if peer is None:
-            yield from listed
-            continue
-        for family in _families(peer, side):
-            yield from ((_address(peer, side.direction, family), *ports) for ports in listed)
-
-
-def _ports(ranges: Iterable[PortRange]) -> Iterator[tuple[Condition, ...]]:
-    """Conditions of which one must hold. All single ports make one set."""
-    single = frozenset(Service(each.protocol, each.first) for each in ranges if each.is_single)
-    if len(single) > 1:
-        yield (ServiceIn(ServiceSet(single)),)
-    for each in ranges:
-        if len(single) <= 1 or not each.is_single:
-            yield (PortIs(each.protocol, each.first, each.last),)
-
-
-def _named_port(
-    peer: Peer | None, port: PortName, side: Side, subject: PodGroup | None
-) -> Iterator[tuple[Condition, ...]]:
-    """Destinations define a named port. For ingress they are the pods that the policy selects."""
-    direction = side.direction
-    for family in _families(peer, side):
-        if direction is Direction.INGRESS:
-            group: PodGroup | None = subject
-        else:
-            group = peer if isinstance(peer, PodGroup) else None
-        ports = PortSet(group, port.name, port.protocol, family)
-        named = [PortIn(ports)]
-        if direction is Direction.INGRESS and port.protocol in (None, Protocol.UDP):
-            named.append(PortIn(ports, is_copy=True))
-        # The set of a group's ports says already that the destination is in the group.
-        if peer is None or (direction is Direction.EGRESS and isinstance(peer, PodGroup)):
-            yield from ((each,) for each in named)
-        else:
-            yield from ((_address(peer, direction, family), each) for each in named)
-
-
-def _address(peer: Peer, direction: Direction, family: Family) -> Condition:
-    end = _FAR_END[direction]
-    match peer:
-        case PodGroup():
-            return AddressIn(end, PodSet(peer, family))
-        case Networks(blocks):
-            return AddressIn(end, BlockSet(_of_family(blocks, family), family))
-        case Nodes(selector):
-            return AddressIn(end, NodeSet(selector, family))
-        case Names():
-            return AddressIn(end, NameSet(peer, family))
-
-
-def _families(peer: Peer | None, side: Side) -> Iterable[Family]:
-    if isinstance(peer, Networks):
-        return [family for family in side.families if _of_family(peer.blocks, family).blocks]
-    return side.families
-
-
-def _of_family(blocks: Iterable[Prefix], family: Family) -> Networks:
-    return Networks(tuple(coalesce(block for block in blocks if block.family is family)))
+def chain_name(side: Side, chain: Chain) -> str:
+    """The name of a chain with these rules."""
+    return short_name(side.direction, "\n".join(map(rule_text, chain)))
 
 
 def _add(chains: Chains, side: Side, chain: Chain) -> str:
@@ -346,6 +368,48 @@ def _add(chains: Chains, side: Side, chain: Chain) -> str:
     return name
 
 
-def chain_name(side: Side, chain: Chain) -> str:
-    """The name of a chain with these rules."""
-    return short_name(side.direction, "\n".join(map(rules.rule_text, chain)))
+def _joined(rules: Sequence[PolicyRule]) -> Iterable[PolicyRule]:
+    """The rules of a NetworkPolicy, with one rule for all that have the same ports."""
+    if len(rules) <= 1:
+        return rules
+    peers_of: dict[tuple[PortRange | PortName, ...] | None, list[Peer] | None] = {}
+    for rule in rules:
+        known = peers_of.setdefault(rule.ports, [])
+        if rule.peers is None:
+            peers_of[rule.ports] = None
+        elif known is not None:
+            known += rule.peers
+    return (
+        PolicyRule(Action.ACCEPT, None if peers is None else tuple(dict.fromkeys(peers)), listed)
+        for listed, peers in peers_of.items()
+    )
+
+
+def _common_ports(policies: Iterable[Policy], direction: Direction) -> tuple[Condition, ...]:
+    """The condition for a jump to a bundle, because most policies are about other ports."""
+    found: list[PortRange] = []
+    for policy in policies:
+        listed = [port for rule in policy.rules(direction) or () for port in rule.ports or (None,)]
+        single = [port for port in listed if isinstance(port, PortRange) and port.is_single]
+        if len(single) < len(listed) or len(single) > _PORTS_OF_A_JUMP:
+            return ()
+        found += single
+    return tuple(ports(found))
+
+
+def _without(rule: Rule, known: Condition) -> Rule:
+    if known not in rule.conditions:
+        return rule
+    return replace(rule, conditions=tuple(each for each in rule.conditions if each != known))
+
+
+def _directions(policies: Iterable[Policy]) -> frozenset[Direction]:
+    return frozenset(d for policy in policies for d in Direction if policy.rules(d) is not None)
+
+
+def _names_nodes(policy: Policy) -> bool:
+    """Whether a ClusterNetworkPolicy can forbid a pod to reach its own node."""
+    return any(
+        rule.peers is None or any(isinstance(peer, Networks | Nodes) for peer in rule.peers)
+        for rule in policy.egress or ()
+    )

@@ -8,15 +8,15 @@ of a profile are there as soon as the object of the pod is known. So little is l
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.cluster.membership import Move
 from weave_npc.core.cluster.overlay_addresses import known_as
 from weave_npc.core.cluster.world import World
+from weave_npc.core.enforcement import budget
 from weave_npc.core.enforcement.chains import SharedChains, Turnover
-from weave_npc.core.enforcement.compiler import Compiler, Side, judges_own_node
+from weave_npc.core.enforcement.compiler import Compiled, Compiler
 from weave_npc.core.enforcement.local_pods import (
     FIXED_SETS,
     Profile,
@@ -25,15 +25,22 @@ from weave_npc.core.enforcement.local_pods import (
     pod_chains,
     protected,
 )
-from weave_npc.core.enforcement.members import MemberSets
-from weave_npc.core.enforcement.rules import AskerSet, LookupSet, NamedSet, SetElement, set_name
-from weave_npc.core.enforcement.table import Change, Element, Reading, SetContent, Table
-from weave_npc.core.facts import Namespace, Node, Pod, PodKey
+from weave_npc.core.enforcement.members import MemberSets, sizes
+from weave_npc.core.enforcement.refusals import Refusals
+from weave_npc.core.enforcement.rules import ACCEPT, Chain, sets_of
+from weave_npc.core.enforcement.selection import Selection
+from weave_npc.core.enforcement.sets import AskerSet, LookupSet, PortElement
+from weave_npc.core.enforcement.table import Change, Reading, SetContent, Table
+from weave_npc.core.facts import Labels, Namespace, Node, Pod, PodKey
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef, Tier
+from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef
 
 # They are there while a policy names a domain.
 _FOR_NAMES = tuple(kind(family) for kind in (AskerSet, LookupSet) for family in Family)
+# New pods make sets grow without any change of a policy.
+_ELEMENTS_BETWEEN_CHECKS = budget.ELEMENTS // 10
+# So many jumps are not even compiled before a check.
+_JUMPS = budget.RULES // 2
 
 
 class Enforcement:
@@ -44,6 +51,9 @@ class Enforcement:
         self._sets = MemberSets(self.world)
         self._shared = SharedChains(self._sets)
         self._compiler = Compiler(self.world)
+        self.refusals = Refusals(self.world, self._exchange_policy)
+        # The number of elements when the budgets of all namespaces were checked.
+        self._checked_size = 0
         self._admitted: dict[PodKey, tuple[Prefix, ...]] = {}
         # Pods of this node that may start soon.
         self._expected: dict[PodKey, None] = {}
@@ -51,6 +61,7 @@ class Enforcement:
         self._families: tuple[Family, ...] = (Family.IPV4,)
         # What the kernel has for each local pod.
         self._profiles: dict[PodKey, Profile] = {}
+        self._compiled: dict[PodKey, Compiled] = {}
         self._stale: dict[PodKey, None] = {}
         # Local pods without an object.
         self._gone: set[PodKey] = set()
@@ -62,8 +73,6 @@ class Enforcement:
         self._reassigned: set[Prefix] = set()
         # Those of them that a peer has lost, and whose connections may not be judged yet.
         self._vacant: set[Prefix] = set()
-        # Elements of sets that came (True) or went since the last change.
-        self._moved: defaultdict[NamedSet, dict[SetElement, bool]] = defaultdict(dict)
         self._has_names = False
         self._wants_lookups = False
         # How answers can be read, and what the kernel has of it.
@@ -85,20 +94,21 @@ class Enforcement:
             self._stale[key] = None
         if key in self._admitted:
             self._gone.add(key)
-            self._follow(self.world.put_pod(replace(self.world.pods[key], addresses=())))
+            self._exchange_pod(key, replace(self.world.pods[key], addresses=()))
         else:
-            self._follow(self.world.remove_pod(key))
+            self._exchange_pod(key, None)
 
     def put_namespace(self, namespace: Namespace) -> None:
         """Adds or replaces a namespace."""
-        if namespace.name not in self.world.namespaces:
-            self._touch_namespace(namespace.name)
-        self._follow(self.world.put_namespace(namespace))
+        before = self.world.namespaces.get(namespace.name)
+        self.world.put_namespace(namespace)
+        self._follow_namespace(namespace.name, before)
 
     def remove_namespace(self, name: str) -> None:
         """Removes a namespace."""
-        self._touch_namespace(name)
-        self._follow(self.world.remove_namespace(name))
+        before = self.world.namespaces.get(name)
+        self.world.remove_namespace(name)
+        self._follow_namespace(name, before)
 
     def put_pod_space(self, space: Networks) -> None:
         """Replaces the addresses that new pods can get."""
@@ -121,21 +131,16 @@ class Enforcement:
     def put_policy(self, policy: Policy) -> None:
         """Adds or replaces a policy."""
         before = self.world.policies.get(policy.ref)
-        if before == policy:
-            return
-        if before is not None:
-            self._touch(before.subject)
+        if before is None or self.refusals.written(before) != policy:
             self._compiler.forget(policy.ref)
-        self.world.put_policy(policy)
-        self._touch(policy.subject)
+            self.refusals.forget(policy.ref)
+            self._exchange_policy(policy.ref, policy)
 
     def remove_policy(self, ref: PolicyRef) -> None:
         """Removes a policy."""
-        policy = self.world.policies.get(ref)
-        if policy is not None:
-            self._touch(policy.subject)
-            self._compiler.forget(ref)
-            self.world.remove_policy(ref)
+        self._compiler.forget(ref)
+        self.refusals.forget(ref)
+        self._exchange_policy(ref, None)
 
     def put_reading(self, reading: Reading | None) -> None:
         """Says how DNS answers are read while a policy names a domain. None: not at all."""
@@ -174,17 +179,17 @@ class Enforcement:
             self._gone.discard(key)
             self.remove_pod(key)
         else:
-            self._follow(self.world.put_pod(replace(self.world.pods[key], addresses=())))
+            self._exchange_pod(key, replace(self.world.pods[key], addresses=()))
 
     def take_change(self) -> Change:
         """The changes of the kernel for all events since the last call."""
-        came, went = Turnover(), Turnover()
         if self._wants_lookups or self._stale or self._has_names is not bool(self.world.naming):
             self._wants_lookups = False
             self._follow_lookups()
+        came, went = self._use_within_budgets(), Turnover()
+        self._sets.fill()
         before = {key: self._profiles.pop(key) for key in self._stale if key in self._profiles}
-        for key, profile in self._compiled(came):
-            self._profiles[key] = profile
+        self._profiles |= {key: self._profile(key) for key in self._stale if key in self._compiled}
         for profile in before.values():
             self._shared.release(profile.ingress, went)
             self._shared.release(profile.egress, went)
@@ -197,9 +202,8 @@ class Enforcement:
             )
         self._stale.clear()
         self._follow_askers(before.values(), after.values())
-        self._follow_naming(came, went)
-        moved, self._moved = self._moved, defaultdict(dict)
-        change = _change(came, went, moved, before, after, self._sets)
+        self._follow_naming()
+        change = _change(self._sets.take(), came, went, before, after)
         reading = self._possible_reading if self._has_names else None
         if reading != self._reading:
             self._reading = reading
@@ -210,7 +214,7 @@ class Enforcement:
     def is_changing(self) -> bool:
         """Whether anything has happened since the last `take_change`. It may be undone before the
         next."""
-        return bool(self._stale or self._moved)
+        return bool(self._stale) or self._sets.is_changing
 
     @property
     def local(self) -> frozenset[Prefix]:
@@ -259,48 +263,95 @@ class Enforcement:
             sets[name] = SetContent(FIXED_SETS[name], frozenset(elements))
         return Table(
             frozenset(self._shared.counters),
-            sets | dict(self._sets.contents()),
+            sets | self._sets.contents(),
             self._shared.chains | pod_chains(self._profiles),
             self._reading,
         )
 
-    def _compiled(self, came: Turnover) -> Iterator[tuple[PodKey, Profile]]:
-        """The new profiles of stale pods."""
+    def unwritten(self, written: Collection[str]) -> dict[PolicyRef, Chain]:
+        """Returns the rules of each policy in force that is not in one of these chains."""
+        found: defaultdict[PolicyRef, dict[int, Chain]] = defaultdict(dict)
+        for compiled in {id(each): each for each in self._compiled.values()}.values():
+            for policy, rules in self._compiler.outside_of(compiled, written):
+                found[policy][id(rules)] = rules
+        return {ref: sum(each.values(), ()) for ref, each in found.items()}
+
+    def trial(self, chains: Iterable[Chain]) -> Table:
+        """Returns a table with these rules of `unwritten`. None of them leads to another chain."""
+        rules = tuple(replace(rule, verdict=ACCEPT) for chain in chains for rule in chain)
+        counters = frozenset(rule.counter for rule in rules if rule.counter)
+        return Table(counters, self._sets.contents(set(sets_of(rules))), {"trial": rules})
+
+    def _use_within_budgets(self) -> Turnover:
+        """Uses the chains of stale pods, after it has refused the policies that cost too much."""
         for key in self._stale:
-            if not self._is_local(key):
-                continue
-            addresses, policies = self._admitted.get(key, ()), self.world.selecting(key)
-            families = _families(addresses) or self._families
-            ingress, egress = (
-                self._compiler.profile(policies, Side(direction, families))
-                for direction in Direction
-            )
-            self._shared.use(*ingress, came)
-            self._shared.use(*egress, came)
-            is_strict = self.world.strict_node_egress
-            judges = any(judges_own_node(each, is_strict=is_strict) for each in policies)
-            with_staged = self.world.selecting(key, staged=True)
-            staged = frozenset(
-                direction
-                for policy in with_staged
-                for direction in Direction
-                if policy.is_staged and policy.rules(direction) is not None
-            )
-            asker = None
-            if addresses and any(policy.ref in self.world.naming for policy in with_staged):
-                asker = Asker(addresses, frozenset(n for policy in policies for n in policy.names))
-            firsts = ingress[0], egress[0]
-            restricted = frozenset(
-                direction
-                for policy in policies
-                for direction in Direction
-                if policy.rules(direction) is not None
-                and (policy.tier is Tier.NETWORK_POLICY or policy.denies(direction))
-            )
-            yield (
-                key,
-                Profile(addresses, *firsts, bool(policies), judges, staged, asker, restricted),
-            )
+            self._compiled.pop(key, None)
+        unchecked = {key.namespace for key in self._stale}
+        if abs(self._sets.size - self._checked_size) > _ELEMENTS_BETWEEN_CHECKS:
+            self._checked_size = self._sets.size
+            unchecked |= {key.namespace for key in self._compiled}
+        selections = self._select(self._stale)
+        # A check takes time for each policy, so it is left out where it cannot find anything.
+        suspects = unchecked & self.refusals.over_budget.keys()
+        suspects |= {n for n, each in selections.items() if self._compiler.jumps(each) > _JUMPS}
+        if self._check_budgets(suspects):
+            selections = self._select(self._stale)
+        came, used = self._use(selections.values())
+        if not (unchecked and self._could_exceed() and self._check_budgets(unchecked - suspects)):
+            return came
+        for first in used:
+            self._shared.release(first, Turnover())
+        return self._use(self._select(self._stale).values())[0]
+
+    def _select(self, keys: Iterable[PodKey]) -> dict[str, Selection]:
+        """The local ones of these pods, by namespace."""
+        pods: defaultdict[str, dict[PodKey, tuple[Family, ...]]] = defaultdict(dict)
+        for key in filter(self._is_local, keys):
+            pods[key.namespace][key] = _families(self._admitted.get(key, ())) or self._families
+        return {name: Selection(self.world, each) for name, each in pods.items()}
+
+    def _use(self, selections: Iterable[Selection]) -> tuple[Turnover, list[str]]:
+        """Returns what is new, and the name of each chain for each of its uses."""
+        came, used = Turnover(), []
+        for selection in selections:
+            for key, compiled in self._compiler.pods(selection):
+                self._compiled[key] = compiled
+                for first in compiled.firsts.values():
+                    self._shared.use(first, compiled.chains, came)
+                    used.append(first)
+        return came, used
+
+    def _could_exceed(self) -> bool:
+        """False: all namespaces together are within the budget of one."""
+        sets, most = self._sets, budget.limit(self.world)
+        return (
+            self._shared.rules > most.rules
+            or len(sets.homes) + len(sets.unfilled) > most.lists
+            or sets.size + sum(sizes(self.world, sets.unfilled).values()) > most.elements
+        )
+
+    def _check_budgets(self, namespaces: Iterable[str]) -> bool:
+        """Returns whether other policies are refused than before."""
+        has_changed, written = False, self.refusals.written
+        for name in namespaces:
+            keys = (key for key in self._admitted | self._expected if key.namespace == name)
+            pods = self._select(keys).get(name)
+            found = budget.exceeding(self.world, self._compiler, pods, written) if pods else {}
+            has_changed |= self.refusals.put_over_budget(name, found)
+        return has_changed
+
+    def _profile(self, key: PodKey) -> Profile:
+        compiled, addresses = self._compiled[key], self._admitted.get(key, ())
+        return Profile(
+            addresses,
+            compiled.firsts[Direction.INGRESS],
+            compiled.firsts[Direction.EGRESS],
+            compiled.is_selected,
+            compiled.judges_own_node,
+            compiled.staged,
+            Asker(addresses, compiled.names) if addresses and compiled.names is not None else None,
+            compiled.restricted,
+        )
 
     def _follow_askers(self, before: Iterable[Profile], after: Iterable[Profile]) -> None:
         old, new = ({p.addresses: p.asker for p in each if p.asker} for each in (before, after))
@@ -318,26 +369,22 @@ class Enforcement:
                     name, former = found.lookup.name, old.get(addresses)
                     if asker.may_reach(name) and not (former and former.may_reach(name)):
                         lookups.adopt([found], until_s)
-        self._note(self._sets.move_askers(had, lookups.askers))
+        self._sets.move_askers(had, lookups.askers)
         self._follow_lookups()
 
     def _follow_lookups(self) -> None:
-        elements = list(self._sets.move_lookups())
-        self._note(elements)
-        came = (each for _, each, is_in in elements if is_in and isinstance(each, Prefix))
+        came = (each for each in self._sets.move_lookups() if isinstance(each, Prefix))
         self._doubtful.update(filter(self.cut_off.__contains__, came))
 
-    def _follow_naming(self, came: Turnover, went: Turnover) -> None:
+    def _follow_naming(self) -> None:
         if self._has_names is bool(self.world.naming):
             return
         self._has_names = not self._has_names
         for named in _FOR_NAMES:
             if self._has_names:
                 self._sets.use(named)
-                came.sets[named] = None
             else:
                 self._sets.release(named)
-                went.sets[named] = None
         if not self._has_names:
             self.world.lookups.clear()
 
@@ -347,26 +394,47 @@ class Enforcement:
         addresses = () if is_gone else self._admitted.get(pod.key, pod.addresses)
         if addresses != pod.addresses:
             pod = replace(pod, addresses=addresses)
-        self._follow(self.world.put_pod(pod))
+        self._exchange_pod(pod.key, pod)
 
-    def _follow(self, moves: Iterable[Move]) -> None:
-        for move in moves:
-            elements = list(self._sets.move(move))
-            self._note(elements)
-            if elements:
-                had, has = ({*pod.addresses} if pod else set() for pod in (move.before, move.after))
-                self._doubtful |= had & has
-                self._reassigned |= had ^ has
-                self._vacant |= had - has
-            for pod in (move.before, move.after):
-                if pod is not None and self._is_local(pod.key):
-                    self._stale[pod.key] = None
+    def _exchange_pod(self, key: PodKey, after: Pod | None) -> None:
+        before = self.world.pods.get(key)
+        if after is None:
+            self.world.remove_pod(key)
+        else:
+            self.world.put_pod(after)
+        if before == after:
+            return
+        if self._sets.move(before, after):
+            had, has = ({*pod.addresses} if pod else set() for pod in (before, after))
+            self._doubtful |= had & has
+            self._reassigned |= had ^ has
+            self._vacant |= had - has
+        if self._is_local(key):
+            self._stale[key] = None
+
+    def _exchange_policy(self, ref: PolicyRef, after: Policy | None) -> None:
+        before = self.world.policies.get(ref)
+        if after is None:
+            self.world.remove_policy(ref)
+        else:
+            self.world.put_policy(after)
+        self._compiler.follow(before, after)
+        for subject in {policy.subject for policy in (before, after) if policy}:
+            self._touch(subject)
+
+    def _follow_namespace(self, name: str, before: Labels | None) -> None:
+        if before == self.world.namespaces.get(name):
+            return
+        for each in self._sets.move_namespace(name, before):
+            if isinstance(each, Prefix | PortElement):
+                self._doubtful.add(each.address if isinstance(each, PortElement) else each)
+        local = self._admitted | self._expected
+        self._stale |= dict.fromkeys(key for key in local if key.namespace == name)
 
     def _follow_node(self, before: Node | None, after: Node | None) -> None:
         if before != after:
-            elements = list(self._sets.move_node(before, after))
-            self._note(elements)
-            self._doubtful.update(each for _, each, _ in elements if isinstance(each, Prefix))
+            moved = self._sets.move_node(before, after)
+            self._doubtful.update(each for each in moved if isinstance(each, Prefix))
         if known_as(before) != known_as(after):
             # Any set of blocks may have other addresses now.
             self._compile_again()
@@ -376,41 +444,26 @@ class Enforcement:
         self._stale |= dict.fromkeys(self._admitted | self._expected)
 
     def _touch(self, subject: PodGroup) -> None:
-        members = self.world.members(subject)
-        local = self._admitted | self._expected
-        might_select = self.world.lacks_namespace
-        self._stale |= dict.fromkeys(key for key in local if key in members or might_select(key))
-
-    def _touch_namespace(self, name: str) -> None:
-        if self.world.denying:
-            local = self._admitted | self._expected
-            self._stale |= dict.fromkeys(key for key in local if key.namespace == name)
+        world, is_wide = self.world, not isinstance(subject.namespaces, str)
+        # The other local pods are stale already.
+        for key in self._compiled:
+            if (is_wide or key.namespace == subject.namespaces) and (
+                key in self._stale or world.is_member(key, subject) or world.lacks_namespace(key)
+            ):
+                self._stale[key] = None
 
     def _is_local(self, key: PodKey) -> bool:
         return key in self._admitted or key in self._expected
 
-    def _note(self, elements: Iterable[tuple[NamedSet, SetElement, bool]]) -> None:
-        for named, element, came in elements:
-            moved = self._moved[named]
-            if moved.pop(element, came) is came:
-                moved[element] = came
-
 
 def _change(
+    of_sets: Change,
     came: Turnover,
     went: Turnover,
-    moved: dict[NamedSet, dict[SetElement, bool]],
     before: dict[PodKey, Profile],
     after: dict[PodKey, Profile],
-    sets: MemberSets,
 ) -> Change:
-    new_elements: dict[str, frozenset[Element]] = {}
-    old_elements: dict[str, frozenset[Element]] = {}
-    for named, elements in moved.items():
-        if named not in came.sets and named not in went.sets:
-            name = set_name(named)
-            new_elements[name] = frozenset(each for each, is_new in elements.items() if is_new)
-            old_elements[name] = frozenset(each for each, is_new in elements.items() if not is_new)
+    new_elements, old_elements = dict(of_sets.new_elements), dict(of_sets.old_elements)
     old_fixed, new_fixed = fixed_elements(before), fixed_elements(after)
     for name in FIXED_SETS:
         new_elements[name] = frozenset(new_fixed[name] - old_fixed[name])
@@ -421,16 +474,15 @@ def _change(
         for name, chain in new_chains.items()
         if name in old_chains and old_chains[name] != chain
     }
-    return Change(
+    return replace(
+        of_sets,
         new_counters=frozenset(came.counters),
-        new_sets={set_name(named): sets.content(named) for named in came.sets},
         new_elements={name: elements for name, elements in new_elements.items() if elements},
         new_chains=came.chains
         | {name: chain for name, chain in new_chains.items() if name not in old_chains},
         other_rules=changed,
         old_elements={name: elements for name, elements in old_elements.items() if elements},
         old_chains=frozenset(went.chains) | (old_chains.keys() - new_chains.keys()),
-        old_sets=frozenset(map(set_name, went.sets)),
         old_counters=frozenset(went.counters),
     )
 

@@ -1,36 +1,33 @@
 """The forms of nftables rules that policies need, as values.
 
 The name of a chain is a hash of its rules. So equal chains exist once, and a chain never changes.
-The name of a set comes from its contents in the same way. So names alone show whether the kernel
-has the desired rules.
+So names alone show whether the kernel has the desired rules.
 """
 
 from __future__ import annotations
 
 import enum
-import functools
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from hashlib import blake2b
-from typing import NamedTuple
 
 from weave_model.groups import RANGES
-from weave_model.prefix import Family, Prefix, address_text
+from weave_model.prefix import Family, address_text, format_address
+from weave_npc.core.enforcement.sets import (
+    TAG,
+    AskerSet,
+    BlockSet,
+    ExceptedSet,
+    NamedSet,
+    NameSet,
+    NodeSet,
+    PodSet,
+    PortSet,
+    RangeSet,
+    ServiceSet,
+)
 from weave_npc.core.facts import Protocol
-from weave_npc.core.names.lookups import Allowed
-from weave_npc.core.policies.policy import Names, Networks, PodGroup
-from weave_npc.core.selector import Selector
 
-# 60 bits: among a million names two are equal with a probability of one in two million.
-_NAME_BYTES = 8
-_KNOWN_NAMES = 8192
 _HEADER = {Family.IPV4: "ip", Family.IPV6: "ip6"}
-
-
-class Service(NamedTuple):
-    """A protocol and one of its ports."""
-
-    protocol: Protocol
-    port: int
 
 
 class End(enum.StrEnum):
@@ -41,91 +38,27 @@ class End(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class PodSet:
-    """Addresses of the pods of a group."""
-
-    group: PodGroup
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class PortSet:
-    """Address, protocol and number of a port that pods give this name.
-    Without a group: of all pods."""
-
-    group: PodGroup | None
-    name: str
-    protocol: Protocol | None
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class BlockSet:
-    """Address blocks. The set never changes."""
-
-    networks: Networks
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class NodeSet:
-    """Addresses of the nodes that a selector matches."""
-
-    selector: Selector
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class ServiceSet:
-    """Protocols with one port each. The set never changes."""
-
-    services: frozenset[Service]
-
-
-@dataclass(frozen=True, slots=True)
-class NameSet:
-    """Addresses that are open for a list of domain names."""
-
-    names: Names
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class AskerSet:
-    """Addresses of the local pods whose DNS answers are read."""
-
-    family: Family
-
-
-@dataclass(frozen=True, slots=True)
-class LookupSet:
-    """The allowed lookups of addresses of one family. No rule uses it, but the next run of npc."""
-
-    family: Family
-
-
-NamedSet = PodSet | PortSet | BlockSet | NodeSet | ServiceSet | NameSet | AskerSet | LookupSet
-
-
-@dataclass(frozen=True, slots=True)
-class PortElement:
-    """An element of a PortSet."""
-
-    address: Prefix
-    protocol: Protocol
-    port: int
-
-
-SetElement = Prefix | PortElement | Service | Allowed
-
-
-@dataclass(frozen=True, slots=True)
 class AddressIn:
     """One end of the connection is in a set of addresses or blocks, or is not in it."""
 
     end: End
-    members: PodSet | BlockSet | NodeSet | NameSet | AskerSet
+    members: PodSet | ExceptedSet | BlockSet | NodeSet | NameSet | AskerSet
     is_negated: bool = False
+
+    @property
+    def family(self) -> Family:
+        """That of the addresses."""
+        return self.members.family
+
+
+@dataclass(frozen=True, slots=True)
+class AddressBetween:
+    """One end of the connection is in a range, which includes its first and its last address."""
+
+    end: End
+    family: Family
+    first: int
+    last: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +77,14 @@ class ServiceIn:
     """Protocol and destination port are in a set."""
 
     members: ServiceSet
+
+
+@dataclass(frozen=True, slots=True)
+class PortAmong:
+    """The destination port is in a set of ranges."""
+
+    protocol: Protocol
+    members: RangeSet
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +118,8 @@ class MidStream:
     """A TCP segment that opens no connection and belongs to none that the kernel knows."""
 
 
-Condition = AddressIn | PortIn | ServiceIn | PortIs | SamePod | ToThisNode | MidStream
+InSet = AddressIn | PortIn | ServiceIn | PortAmong
+Condition = InSet | AddressBetween | PortIs | SamePod | ToThisNode | MidStream
 
 
 class Kind(enum.StrEnum):
@@ -186,6 +128,7 @@ class Kind(enum.StrEnum):
     ACCEPT = "accept"
     GOTO = "goto"
     JUMP = "jump"
+    RETURN = "return"
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,7 +142,7 @@ class Verdict:
         return f"{self.kind} {self.chain}".strip()
 
 
-ACCEPT = Verdict(Kind.ACCEPT)
+ACCEPT, RETURN = Verdict(Kind.ACCEPT), Verdict(Kind.RETURN)
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,32 +167,9 @@ def jump(chain: str) -> Verdict:
     return Verdict(Kind.JUMP, chain)
 
 
-def short_name(prefix: str, content: str) -> str:
-    """A name for something with this content. A prefix keeps it apart from nft's key words."""
-    return f"{prefix}-{blake2b(content.encode(), digest_size=_NAME_BYTES).hexdigest()}"
-
-
-@functools.lru_cache(maxsize=_KNOWN_NAMES)
-def set_name(named: NamedSet) -> str:
-    """The name of a set in the kernel."""
-    match named:
-        case PodSet(group, family):
-            return short_name(f"pods{family}", _group_text(group))
-        case PortSet(group, name, protocol, family):
-            where = _group_text(group) if group is not None else "*"
-            return short_name(f"ports{family}", f"{where} {name} {protocol}")
-        case BlockSet(networks, family):
-            return short_name(f"blocks{family}", " ".join(map(str, networks.blocks)))
-        case NodeSet(selector, family):
-            return short_name(f"nodes{family}", _selector_text(selector))
-        case ServiceSet(services):
-            return short_name("services", " ".join(f"{p} {n}" for p, n in sorted(services)))
-        case NameSet(names, family):
-            return short_name(f"names{family}", str(names))
-        case AskerSet(family):
-            return f"asking{family}"
-        case LookupSet(family):
-            return f"lookups{family}"
+def sets_of(rules: Iterable[Rule]) -> Iterator[NamedSet]:
+    """Yields the set of each condition that has one."""
+    return (each.members for rule in rules for each in rule.conditions if isinstance(each, InSet))
 
 
 def rule_text(rule: Rule) -> str:
@@ -264,16 +184,20 @@ def condition_text(condition: Condition) -> str:
     """One condition as nft reads and lists it."""
     match condition:
         case AddressIn(end, members, is_negated):
-            operator = "!= " if is_negated else ""
-            return f"{_HEADER[members.family]} {end} {operator}@{set_name(members)}"
+            return f"{_HEADER[members.family]} {end}{_lookup_text(members, is_negated=is_negated)}"
+        case AddressBetween(end, family, first, last):
+            ends = (format_address(family, each) for each in sorted({first, last}))
+            return f"{_HEADER[family]} {end} {'-'.join(ends)}"
         case PortIn(members, is_copy):
             header = _HEADER[members.family]
             pod = f"{header} daddr"
             if is_copy:
                 pod += f" >= {address_text(RANGES[members.family].to_bytes())} rt {header} nexthop"
-            return f"{pod} . meta l4proto . th dport @{set_name(members)}"
+            return f"{pod} . meta l4proto . th dport{_lookup_text(members)}"
         case ServiceIn(members):
-            return f"meta l4proto . th dport @{set_name(members)}"
+            return f"meta l4proto . th dport{_lookup_text(members)}"
+        case PortAmong(protocol, members):
+            return f"{protocol.lower()} dport{_lookup_text(members)}"
         case PortIs(protocol) if condition.is_any:
             return f"meta l4proto {protocol.lower()}"
         case PortIs(protocol, first, last):
@@ -288,16 +212,7 @@ def condition_text(condition: Condition) -> str:
             return "ct state new tcp flags ! syn"
 
 
-def _group_text(group: PodGroup) -> str:
-    where = group.namespaces
-    namespaces = f"={where}" if isinstance(where, str) else f"~{_selector_text(where)}"
-    return f"{namespaces}/{_selector_text(group.pods)}"
-
-
-def _selector_text(selector: Selector) -> str:
-    return ";".join(
-        sorted(
-            f"{each.key} {each.operator} {','.join(sorted(each.values))}"
-            for each in selector.requirements
-        )
-    )
+def _lookup_text(named: NamedSet, *, is_negated: bool = False) -> str:
+    marks = TAG.unpack(named.tag) if named.is_tagged else ()
+    tag = "".join(f" . meta mark & {each:#010x} | {each:#010x}" for each in marks)
+    return f"{tag} {'!= ' * is_negated}@{named.home}"

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.enforcement.rules import Chain, PortElement, Service
-from weave_npc.core.names.lookups import Allowed
+from weave_npc.core.enforcement.rules import Chain
+from weave_npc.core.enforcement.sets import SetElement
 
 
 class Holds(enum.Enum):
@@ -21,6 +21,7 @@ class Holds(enum.Enum):
 
     ADDRESSES = "addresses"
     BLOCKS = "blocks"
+    RANGES = "ranges"
     PORTS = "ports"
     SERVICES = "services"
     PAIRS = "pairs"
@@ -34,6 +35,14 @@ class SetKind(NamedTuple):
 
     holds: Holds
     family: Family
+    is_tagged: bool = False
+
+
+class Tagged(NamedTuple):
+    """An element in a set of the kernel that several sets share."""
+
+    member: SetElement
+    tag: bytes
 
 
 class Pair(NamedTuple):
@@ -50,7 +59,7 @@ class Led(NamedTuple):
     chain: str
 
 
-Element = Prefix | PortElement | Service | Pair | Led | Allowed
+Element = SetElement | Tagged | Pair | Led
 Elements = frozenset[Element]
 
 
@@ -95,7 +104,7 @@ class Change:
     # The rules for DNS answers are written or removed.
     new_reading: Reading | None = None
     ends_reading: bool = False
-    # Sets whose blocks or lookups are replaced.
+    # Sets whose spans or lookups are replaced.
     other_blocks: Mapping[str, SetContent] = field(default_factory=dict)
     old_elements: Mapping[str, Elements] = field(default_factory=dict)
     old_chains: frozenset[str] = frozenset()
@@ -111,7 +120,8 @@ def diff(found: Table, desired: Table) -> Change:
     kept = found.sets.keys() & desired.sets.keys()
     if remade := {name for name in kept if found.sets[name].kind != desired.sets[name].kind}:
         raise ValueError(f"set {min(remade)} exists with another type")
-    blocks = {n for n in kept if desired.sets[n].kind.holds in (Holds.BLOCKS, Holds.LOOKUPS)}
+    whole = Holds.BLOCKS, Holds.RANGES, Holds.LOOKUPS
+    blocks = {name for name in kept if desired.sets[name].kind.holds in whole}
     return Change(
         new_counters=desired.counters - found.counters,
         new_sets={n: each for n, each in desired.sets.items() if n not in found.sets},

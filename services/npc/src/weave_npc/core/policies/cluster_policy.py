@@ -147,7 +147,7 @@ def _peer(raw: Mapping[str, Any]) -> Peer:
         case {"nodes": selector, **others} if not others:
             return Nodes(parse_selector(selector))
         case {"networks": blocks, **others} if not others:
-            return Networks.of(list(map(parse_block, blocks)))
+            return Networks(tuple(map(parse_block, blocks)))
         case {"domainNames": list(names), **others} if not others:
             return Names.of(map(_domain_name, names))
         case _:

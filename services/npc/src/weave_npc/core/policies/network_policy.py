@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.facts import Protocol
+from weave_npc.core.policies.limits import POLICY_RULES, TOO_MANY_RULES
 from weave_npc.core.policies.policy import (
     MALFORMED,
     Action,
@@ -27,6 +28,7 @@ from weave_npc.core.policies.policy import (
     Rule,
     Tier,
     reason_of,
+    refused,
     unknown_fields,
 )
 from weave_npc.core.selector import EVERYTHING, parse_selector
@@ -40,6 +42,7 @@ _PEER_FIELDS = {
     Direction.EGRESS: "to",
 }
 _TYPES = {"Ingress": Direction.INGRESS, "Egress": Direction.EGRESS}
+_PROTOCOLS = frozenset(Protocol)
 _MAPPED_IPV4 = Prefix.parse("::ffff:0:0/96")
 
 T = TypeVar("T", bound=Hashable)
@@ -61,9 +64,11 @@ def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
     namespace = ref.namespace
     problems = unknown_fields(spec, "podSelector", "policyTypes")
     directions = _directions(spec, problems)
+    listed = {direction: spec.get(direction) or () for direction in directions}
+    is_refused = sum(map(len, listed.values())) > POLICY_RULES
     rules = {
-        direction: _rules(spec.get(direction) or (), direction, namespace, problems)
-        for direction in directions
+        direction: () if is_refused else _rules(each, direction, namespace, problems)
+        for direction, each in listed.items()
     }
     policy = Policy(
         ref=ref,
@@ -72,7 +77,7 @@ def _parse(ref: PolicyRef, spec: Mapping[str, Any]) -> Parsed:
         ingress=rules.get(Direction.INGRESS),
         egress=rules.get(Direction.EGRESS),
     )
-    return Parsed(policy, tuple(problems))
+    return refused(policy, TOO_MANY_RULES) if is_refused else Parsed(policy, tuple(problems))
 
 
 def parse_block(text: str) -> Prefix:
@@ -120,7 +125,8 @@ def _rules(
                 raw.get(field), lambda each: _peer(each, namespace), f"{place}, {field}", problems
             )
             ports = _understood(raw.get("ports"), _port, f"{place}, ports", problems)
-            rules.append(shared(Rule(Action.ACCEPT, peers, ports)))
+            rule = Rule(Action.ACCEPT, _shared(peers and _with_one_list(peers)), _shared(ports))
+            rules.append(shared(rule))
         except MALFORMED as error:
             problems.append(f"{place}: {reason_of(error)}; the rule allows nothing")
             rules.append(Rule(Action.ACCEPT, peers=()))
@@ -142,7 +148,23 @@ def _understood(
             understood.append(parse(each))
         except MALFORMED as error:
             problems.append(f"{place} {number}: {reason_of(error)}; it allows nothing")
-    return shared(tuple(map(shared, understood)))
+    return tuple(understood)
+
+
+def _shared(parts: tuple[T, ...] | None) -> tuple[T, ...] | None:
+    return parts and shared(tuple(dict.fromkeys(map(shared, parts))))
+
+
+def _with_one_list(peers: Iterable[Peer]) -> tuple[Peer, ...]:
+    """Joins the blocks without exceptions, so that one search finds an address among them."""
+    others: list[Peer] = []
+    blocks: list[Prefix] = []
+    for peer in peers:
+        if isinstance(peer, Networks) and not peer.holes:
+            blocks += peer.listed
+        else:
+            others.append(peer)
+    return (*others, Networks(tuple(blocks))) if blocks else tuple(others)
 
 
 def _peer(raw: Mapping[str, Any], namespace: str) -> Peer:
@@ -150,7 +172,7 @@ def _peer(raw: Mapping[str, Any], namespace: str) -> Peer:
     if fields == {"ipBlock"}:
         block = raw["ipBlock"]
         holes = [parse_block(text) for text in block.get("except") or ()]
-        return Networks.of([parse_block(block["cidr"])], holes)
+        return Networks((parse_block(block["cidr"]),), tuple(holes))
     if fields and fields <= {"podSelector", "namespaceSelector"}:
         pods = parse_selector(raw.get("podSelector") or {})
         if "namespaceSelector" not in fields:
@@ -163,7 +185,7 @@ def _port(raw: Mapping[str, Any]) -> PortRange | PortName:
     if unknown := raw.keys() - {"protocol", "port", "endPort"}:
         raise ValueError(f"unknown field {min(unknown)!r}")
     name = raw.get("protocol") or Protocol.TCP
-    if name not in set(Protocol):
+    if name not in _PROTOCOLS:
         raise ValueError(f"unknown protocol {name!r}")
     protocol, port, last = Protocol(name), raw.get("port"), raw.get("endPort")
     match port, last:

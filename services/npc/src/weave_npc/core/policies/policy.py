@@ -8,12 +8,12 @@ about, and the ports.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, Self
 
-from weave_model.prefix import Prefix, subtract
 from weave_npc.core.facts import Pod, Protocol
+from weave_npc.core.policies.networks import Networks as Networks  # noqa: PLC0414 - a kind of peer
 from weave_npc.core.selector import EVERYTHING, Selector
 
 
@@ -59,26 +59,6 @@ class PodGroup:
 
 # It lacks pods whose namespace is not known.
 ALL_PODS = PodGroup(EVERYTHING, EVERYTHING)
-
-
-@dataclass(frozen=True, slots=True)
-class Networks:
-    """Address blocks, disjoint; exceptions are taken out already. They match pods as well."""
-
-    blocks: tuple[Prefix, ...]
-    # The exceptions and the single addresses as the policy has them, for `overlay_addresses`.
-    holes: tuple[Prefix, ...] = ()
-    hosts: tuple[Prefix, ...] = ()
-
-    @classmethod
-    def of(cls, listed: Sequence[Prefix], holes: Sequence[Prefix] = ()) -> Self:
-        """The blocks that a policy lists, without its exceptions."""
-        hosts = tuple(each for each in listed if each.is_host)
-        return cls(tuple(subtract(listed, holes)), tuple(holes), hosts)
-
-    def contains(self, address: Prefix) -> bool:
-        """Whether one of the blocks has the address."""
-        return any(block.contains(address) for block in self.blocks)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +111,10 @@ class PortRange:
     def is_single(self) -> bool:
         """Whether it is one port."""
         return self.first == self.last
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.first <= self.last <= 0xFFFF:
+            raise ValueError(f"ports {self.first} to {self.last} are not between 0 and 65535")
 
     def contains(self, protocol: Protocol, port: int) -> bool:
         """Whether the port is one of these."""
@@ -211,11 +195,15 @@ class Policy:
 
     def denies(self, direction: Direction) -> bool:
         """Whether it has a Deny rule for a direction."""
+        if self.tier is Tier.NETWORK_POLICY:
+            return False
         return any(rule.action is Action.DENY for rule in self.rules(direction) or ())
 
     @property
     def names(self) -> frozenset[Names]:
         """Its lists of domain names."""
+        if self.tier is Tier.NETWORK_POLICY:
+            return frozenset()
         peers = (peer for rule in self.egress or () for peer in rule.peers or ())
         return frozenset(peer for peer in peers if isinstance(peer, Names))
 
@@ -232,12 +220,27 @@ class Policy:
         )
         return replace(self, ingress=ingress, egress=egress, is_presumed=True)
 
+    def closed(self) -> Policy:
+        """Returns what stands for a refused policy. It allows nothing that the policy forbids.
+
+        A NetworkPolicy isolates its pods. Otherwise each direction with Deny or Pass denies all.
+        """
+        ingress, egress = (
+            None
+            if (rules := self.rules(direction)) is None
+            else (Rule(Action.DENY),) * any(rule.action is not Action.ACCEPT for rule in rules)
+            for direction in Direction
+        )
+        return replace(self, ingress=ingress, egress=egress)
+
     @property
     def order(self) -> tuple[int, int, PolicyRef]:
         """Policies are asked in this order."""
         return self.tier, self.priority, self.ref
 
 
+# The problem of a refused policy begins with this.
+REFUSED = "refused, because "
 # The errors from an object with an unexpected structure.
 MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
 
@@ -263,9 +266,13 @@ class Parsed(NamedTuple):
     problems: tuple[str, ...] = ()
 
 
-def pod_groups(policy: Policy) -> Iterable[PodGroup]:
-    """All groups of pods that a policy names."""
-    yield policy.subject
-    for rules in (policy.ingress, policy.egress):
-        for rule in rules or ():
-            yield from (peer for peer in rule.peers or () if isinstance(peer, PodGroup))
+def refused(policy: Policy, reason: str) -> Parsed:
+    """Returns the closed form of a policy, with a problem that gives the reason."""
+    closed = policy.closed()
+    if policy.tier is Tier.NETWORK_POLICY:
+        effect = "it isolates its pods and allows nothing"
+    elif denied := [direction for direction in Direction if closed.denies(direction)]:
+        effect = f"it denies all {' and '.join(denied)} of its pods"
+    else:
+        effect = "it accepts nothing"
+    return Parsed(closed, (f"{REFUSED}{reason}; {effect}",))

@@ -23,6 +23,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 
+from weave_model.groups import is_group
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod, Protocol
@@ -181,21 +182,34 @@ class _Matcher:
     def __call__(self, rule: Rule) -> bool:
         """Whether the rule is about this flow."""
         candidates: Iterable[Pod | None] = self.world.pods_at(self.far) or (None,)
-        return any(self._matches(rule, candidate) for candidate in candidates)
+        if any(self._matches(rule, candidate) for candidate in candidates):
+            return True
+        # Any member of a multicast group could have given the port a name.
+        return (
+            rule.action is Action.DENY
+            and self.flow.protocol is Protocol.UDP
+            and self._could_name(rule)
+            and is_group(self.far)
+            and self._could_be_peer(rule)
+        )
 
     def might(self, rule: Rule) -> bool:
         """Whether the rule would be about this flow for some pod at an unknown address."""
         if not self.doubts:
             return False
-        # That pod could have given any port a name.
-        could_name = (
+        owner = self.pod if self.direction is Direction.INGRESS else None
+        has_port = self._could_name(rule) or matches_port(rule, self.flow, owner)
+        return has_port and self._could_be_peer(rule)
+
+    def _could_name(self, rule: Rule) -> bool:
+        """Whether a destination that is not known could have given the port a name of the rule."""
+        return (
             self.direction is Direction.EGRESS
             and self.flow.protocol is not None
             and any(isinstance(each, PortName) for each in rule.ports or ())
         )
-        is_named_here = self.direction is Direction.INGRESS
-        if not (could_name or matches_port(rule, self.flow, self.pod if is_named_here else None)):
-            return False
+
+    def _could_be_peer(self, rule: Rule) -> bool:
         return rule.peers is None or any(
             isinstance(peer, PodGroup) or matches_peer(self.world, peer, self.far, None)
             for peer in rule.peers
