@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import NamedTuple
 
 from weave_npc.core.cluster.world import World
-from weave_npc.core.enforcement.compiler import Compiler, Side, bundle_number
+from weave_npc.core.enforcement.compiler import Compiler, Side
 from weave_npc.core.enforcement.members import sizes
 from weave_npc.core.enforcement.rules import sets_of
 from weave_npc.core.enforcement.selection import Selection
@@ -41,6 +41,12 @@ def limit(world: World) -> Cost:
     return Cost(RULES, LISTS, ELEMENTS + ELEMENTS_PER_POD * len(world.pods))
 
 
+def has_many_jumps(compiler: Compiler, pods: Selection) -> bool:
+    """Tells whether the profiles of these pods alone could exceed the budget."""
+    masks = (mask for bundle, mask in compiler.bundles.selecting(pods) if bundle.summary.first)
+    return sum(map(int.bit_count, masks)) * len(Direction) > RULES
+
+
 def exceeding(
     world: World, compiler: Compiler, pods: Selection, written: Callable[[Policy], Policy]
 ) -> dict[PolicyRef, str]:
@@ -52,16 +58,14 @@ def exceeding(
     costs: dict[Hashable, Cost] = {}
     parts: defaultdict[PolicyRef, set[Hashable]] = defaultdict(set)
     sets: set[NamedSet] = set()
-    for subject, mask in pods.subjects.items():
-        if not isinstance(subject.namespaces, str):
-            continue
-        # The number of different profiles with this subject.
+    for bundle, mask in compiler.bundles.selecting(pods):
+        # The number of different profiles with this bundle.
         counts = {key: n for key, each in pods.families.items() if (n := (mask & each).bit_count())}
         sides = [Side(direction, families) for direction in Direction for families in counts]
-        for policy in (written(each) for each in world.having(subject) if not each.is_staged):
+        for policy in map(written, bundle.enforced):
             for side in sides:
                 if policy.rules(side.direction) and (rules := compiler.rules(policy, side)):
-                    own, jumps = (policy.ref, side), (subject, bundle_number(policy.ref), side)
+                    own, jumps = (policy.ref, side), (bundle, side)
                     costs[own], costs[jumps] = Cost(len(rules)), Cost(counts[side.families])
                     sets |= (used := set(sets_of(rules)))
                     parts[policy.ref] |= {own, jumps, *used}

@@ -10,9 +10,8 @@ hook sends it through those of its destination. One direction of a pod is one ch
 | second    | to each bundle of NetworkPolicies for its port  | the packet drops         |
 | or second | without any, to the Baseline tier               | the packet passes        |
 
-A *bundle* has NetworkPolicies with the same subject. Pods share bundles, tiers and profiles, and a
-change rewrites only its own bundle. No chain leads from one direction to the other. With each new
-rule the kernel checks all paths through the table, and there would be too many.
+Pods share bundles, tiers and profiles. No chain leads from one direction to the other. With each
+new rule the kernel checks all paths through the table, and there would be too many.
 
 A Deny rule about pods gets a second rule for addresses whose pod is unknown; see `verdict`.
 """
@@ -21,13 +20,13 @@ from __future__ import annotations
 
 from collections.abc import Container, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property
 from operator import itemgetter
 from typing import NamedTuple
-from zlib import crc32
+from weakref import WeakKeyDictionary
 
 from weave_model.prefix import Family
 from weave_npc.core.cluster.world import World
+from weave_npc.core.enforcement.bundles import Bundle, Bundles, directions
 from weave_npc.core.enforcement.conditions import Conditions, ports
 from weave_npc.core.enforcement.rules import (
     ACCEPT,
@@ -52,7 +51,6 @@ from weave_npc.core.policies.policy import (
     Networks,
     Nodes,
     Peer,
-    PodGroup,
     Policy,
     PolicyRef,
     PortName,
@@ -70,7 +68,6 @@ JUDGED = {Direction.INGRESS: "judged-ingress", Direction.EGRESS: "judged-egress"
 DROPPED = {Direction.INGRESS: "dropped-ingress", Direction.EGRESS: "dropped-egress"}
 # A node has a few hundred pods.
 _KNOWN_PROFILES = 1024
-_BUNDLES_OF_A_SUBJECT = 64
 # A policy with more ports would have them twice.
 _PORTS_OF_A_JUMP = 16
 
@@ -80,11 +77,6 @@ Chains = dict[str, Chain]
 def counter_name(ref: PolicyRef) -> str:
     """The counter of the connections that a policy allowed."""
     return short_name("allowed", str(ref))
-
-
-def bundle_number(ref: PolicyRef) -> int:
-    """Says which bundle of its subject has a NetworkPolicy."""
-    return crc32(ref.name.encode()) % _BUNDLES_OF_A_SUBJECT
 
 
 class Side(NamedTuple):
@@ -111,13 +103,6 @@ class Compiled(NamedTuple):
     names: frozenset[Names] | None
 
 
-class _Summary(NamedTuple):
-    isolated: frozenset[Direction]
-    staged: frozenset[Direction]
-    # The first policy that has a rule.
-    first: PolicyRef | None
-
-
 class _Asked(NamedTuple):
     """All that decides the chains of a pod. Each ClusterNetworkPolicy says if it is presumed."""
 
@@ -128,67 +113,35 @@ class _Asked(NamedTuple):
     cluster_policies: tuple[tuple[PolicyRef, bool], ...]
 
 
-class Bundle:
-    """NetworkPolicies with the same subject. It is replaced when one of them changes."""
-
-    def __init__(self, policies: dict[PolicyRef, Policy]) -> None:
-        self.policies = policies
-        self.compiled: dict[Side, tuple[Rule, Chain]] = {}
-
-    @cached_property
-    def summary(self) -> _Summary:
-        """What does not depend on the side."""
-        enforced = [each for each in self.policies.values() if not each.is_staged]
-        return _Summary(
-            _directions(enforced),
-            _directions(each for each in self.policies.values() if each.is_staged),
-            min((each.ref for each in enforced if each.ingress or each.egress), default=None),
-        )
-
-
 class Compiler:
     """Compiles each policy, bundle and profile once, and only if a pod of this node needs it."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._rules: dict[PolicyRef, dict[Hashable, tuple[Policy, Chain]]] = {}
-        self._bundles: dict[PodGroup, dict[int, Bundle]] = {}
+        self.bundles = Bundles(world)
+        # The rule that leads to each bundle, and its chain.
+        self._chains: WeakKeyDictionary[Bundle, dict[Side, tuple[Rule, Chain]]]
+        self._chains = WeakKeyDictionary()
         self._profiles: dict[_Asked, Compiled] = {}
 
     def follow(self, before: Policy | None, after: Policy | None) -> None:
         """Takes the change of one policy in the world."""
         self._profiles.clear()
-        for policy in filter(None, (before, after)):
-            if (bundles := self._bundles.get(policy.subject)) is None:
-                continue
-            former = bundles.pop(number := bundle_number(policy.ref), None)
-            policies = former.policies if former else {}
-            policies.pop(policy.ref, None)
-            if policy is after:
-                policies[policy.ref] = policy
-            if policies:
-                bundles[number] = Bundle(policies)
-            elif not bundles:
-                del self._bundles[policy.subject]
+        self.bundles.follow(before, after)
 
     def forget(self, ref: PolicyRef) -> None:
         """Frees the rules of a policy that has changed, or is gone."""
         self._rules.pop(ref, None)
 
-    def jumps(self, selection: Selection) -> int:
-        """Counts the bundles with rules in the profiles of all kinds, without making any."""
-        return sum(
-            mask.bit_count() for each, mask in self._bundles_in(selection) if each.summary.first
-        )
-
     def pods(self, selection: Selection) -> Iterator[tuple[PodKey, Compiled]]:
         """Yields each pod with its chains."""
         isolated, staged = dict.fromkeys(Direction, 0), dict.fromkeys(Direction, 0)
         ordered: list[tuple[PolicyRef, Bundle, int]] = []
-        for bundle, mask in self._bundles_in(selection):
+        for bundle, mask in self.bundles.selecting(selection):
             summary = bundle.summary
-            for masks, directions in (isolated, summary.isolated), (staged, summary.staged):
-                for direction in directions:
+            for masks, mentioned in (isolated, summary.isolated), (staged, summary.staged):
+                for direction in mentioned:
                     masks[direction] |= mask
             if summary.first:
                 ordered.append((summary.first, bundle, mask))
@@ -231,9 +184,8 @@ class Compiler:
                 if rules and chain_name(side, rules) not in names:
                     yield policy.ref, rules
             for bundle in pod.bundles:
-                if side in bundle.compiled and bundle.compiled[side][0].verdict.chain not in names:
-                    for policy in (each for each in bundle.policies.values() if not each.is_staged):
-                        yield policy.ref, self.rules(policy, side)
+                if self._bundle_chain(bundle, side)[0].verdict.chain not in names:
+                    yield from ((each.ref, self.rules(each, side)) for each in bundle.enforced)
 
     def _compile(self, asked: _Asked, listed: list[Policy]) -> Compiled:
         policies, isolated = [each for each in listed if not each.is_staged], asked.isolated
@@ -247,25 +199,12 @@ class Compiler:
             asked.families,
             is_selected=bool(policies or isolated),
             judges_own_node=is_strict or any(map(_names_nodes, policies)),
-            staged=asked.staged | _directions(each for each in listed if each.is_staged),
+            staged=asked.staged | directions(each for each in listed if each.is_staged),
             restricted=isolated | {d for d in Direction if any(p.denies(d) for p in policies)},
             names=frozenset(each for policy in policies for each in policy.names)
             if any(each.ref in self._world.naming for each in listed)
             else None,
         )
-
-    def _bundles_in(self, selection: Selection) -> Iterator[tuple[Bundle, int]]:
-        """Yields each bundle with the kinds that it selects."""
-        for subject, mask in selection.subjects.items():
-            if not isinstance(subject.namespaces, str):
-                continue
-            if subject not in self._bundles:
-                found: dict[int, dict[PolicyRef, Policy]] = {}
-                for policy in self._world.having(subject):
-                    found.setdefault(bundle_number(policy.ref), {})[policy.ref] = policy
-                self._bundles[subject] = {number: Bundle(each) for number, each in found.items()}
-            for bundle in self._bundles[subject].values():
-                yield bundle, mask
 
     def _profile(
         self, policies: Sequence[Policy], asked: _Asked, direction: Direction, chains: Chains
@@ -315,9 +254,7 @@ class Compiler:
     ) -> Iterator[Rule]:
         """The tier of NetworkPolicies. It drops each packet that none of them allows."""
         for bundle in bundles:
-            if side not in bundle.compiled:
-                bundle.compiled[side] = self._compile_bundle(bundle, side)
-            asked, chain = bundle.compiled[side]
+            asked, chain = self._bundle_chain(bundle, side)
             if chain:
                 chains[asked.verdict.chain] = chain
                 yield asked
@@ -327,13 +264,14 @@ class Compiler:
         yield from (Rule((SamePod(family),), ACCEPT) for family in side.families)
         yield Rule((), goto(DROPPED[side.direction]))
 
-    def _compile_bundle(self, bundle: Bundle, side: Side) -> tuple[Rule, Chain]:
-        """The rule that leads to the bundle, and its chain."""
-        policies = [each for _, each in sorted(bundle.policies.items()) if not each.is_staged]
-        chain = tuple(rule for policy in policies for rule in self.rules(policy, side))
-        if asked := _common_ports(policies, side.direction):
-            chain = tuple(_without(rule, asked[0]) for rule in chain)
-        return Rule(asked, jump(chain_name(side, chain))), chain
+    def _bundle_chain(self, bundle: Bundle, side: Side) -> tuple[Rule, Chain]:
+        known = self._chains.setdefault(bundle, {})
+        if side not in known:
+            chain = tuple(rule for policy in bundle.enforced for rule in self.rules(policy, side))
+            if asked := _common_ports(bundle.enforced, side.direction):
+                chain = tuple(_without(rule, asked[0]) for rule in chain)
+            known[side] = Rule(asked, jump(chain_name(side, chain))), chain
+        return known[side]
 
     def _compile_rules(
         self,
@@ -401,10 +339,6 @@ def _without(rule: Rule, known: Condition) -> Rule:
     if known not in rule.conditions:
         return rule
     return replace(rule, conditions=tuple(each for each in rule.conditions if each != known))
-
-
-def _directions(policies: Iterable[Policy]) -> frozenset[Direction]:
-    return frozenset(d for policy in policies for d in Direction if policy.rules(d) is not None)
 
 
 def _names_nodes(policy: Policy) -> bool:

@@ -71,9 +71,10 @@ class Conditions:
 
     def of(self, rule: Rule, subject: PodGroup | None) -> Choices:
         """Returns where a rule matches. Without a subject, its policy may select any pod."""
+        # The port comes first, because a comparison is cheaper than a search in a set.
         numbered = self._numbered(rule)
         found = (
-            [(*a, *b) for a, b in product(self._peers(rule.peers), numbered)] if numbered else []
+            [(*a, *b) for a, b in product(numbered, self._peers(rule.peers))] if numbered else []
         )
         if names := frozenset(each for each in rule.ports or () if isinstance(each, PortName)):
             found += self._named(rule.peers, names, subject)

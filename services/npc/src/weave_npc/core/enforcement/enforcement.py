@@ -39,8 +39,6 @@ from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy
 _FOR_NAMES = tuple(kind(family) for kind in (AskerSet, LookupSet) for family in Family)
 # New pods make sets grow without any change of a policy.
 _ELEMENTS_BETWEEN_CHECKS = budget.ELEMENTS // 10
-# So many jumps are not even compiled before a check.
-_JUMPS = budget.RULES // 2
 
 
 class Enforcement:
@@ -293,7 +291,9 @@ class Enforcement:
         selections = self._select(self._stale)
         # A check takes time for each policy, so it is left out where it cannot find anything.
         suspects = unchecked & self.refusals.over_budget.keys()
-        suspects |= {n for n, each in selections.items() if self._compiler.jumps(each) > _JUMPS}
+        suspects |= {
+            n for n, each in selections.items() if budget.has_many_jumps(self._compiler, each)
+        }
         if self._check_budgets(suspects):
             selections = self._select(self._stale)
         came, used = self._use(selections.values())
@@ -326,7 +326,7 @@ class Enforcement:
         sets, most = self._sets, budget.limit(self.world)
         return (
             self._shared.rules > most.rules
-            or len(sets.homes) + len(sets.unfilled) > most.lists
+            or len(sets.homes) + sum(not each.is_tagged for each in sets.unfilled) > most.lists
             or sets.size + sum(sizes(self.world, sets.unfilled).values()) > most.elements
         )
 
