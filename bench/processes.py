@@ -96,6 +96,12 @@ def processor_s(pid: int) -> float:
     return sum(int(task.read_text().split()[0]) for task in tasks) / 1e9
 
 
+def peak_mib(pid: int) -> float:
+    """The most memory that a process has had resident."""
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next(int(each.split()[1]) for each in lines if each.startswith("VmHWM:")) / 1024
+
+
 def cold_start(node: Node) -> list[Row]:
     """The time from the start of each killed process until it serves its socket."""
     rows = []

@@ -19,12 +19,16 @@ _DATA = {
 }
 
 
-def require(folder: Path) -> None:
-    """Raises BenchError with a line for each file that is missing or cannot be run."""
+def require(folder: Path, *, only_calico: bool = False) -> None:
+    """Raises BenchError with a line for each file that is missing or cannot be run.
+
+    With `only_calico`, the files for Calico with iptables are enough.
+    """
     faults = [
         f"{name} is missing: {content}"
         for name, content in (_PROGRAMS | _DATA).items()
         if not any(path.is_file() for path in folder.glob(name))
+        and (name.startswith("calico") or not only_calico)
     ]
     faults += [
         f"{name} is not executable"

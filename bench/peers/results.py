@@ -12,6 +12,7 @@ PARTS = {
     "agent": "a node's agent",
     "policies": "between nodes, with 1,000 policies",
     "direct": "between nodes, without tunnels",
+    "large": "from the POST of large policies until they let a packet pass, ms",
 }
 MEASURES = "one TCP stream", "round trips", "nginx", "new connections"
 
@@ -40,6 +41,7 @@ class Results:
     ratios: list[Ratio] = field(default_factory=list)
     # By measure and network.
     agents: dict[str, dict[str, float]] = field(default_factory=dict)
+    large: dict[str, dict[str, float]] = field(default_factory=dict)
 
     def to_json(self) -> str:
         return json.dumps(asdict(self), indent=2) + "\n"
@@ -62,10 +64,11 @@ class Results:
         for part, title in PARTS.items():
             if ratios := self.of_part(part):
                 blocks.append(_ratio_table(title, ratios))
-        if self.agents:
-            names = list(next(iter(self.agents.values())))
-            rows = [[key, *(f"{each[n]:.0f}" for n in names)] for key, each in self.agents.items()]
-            blocks.append(_table([[PARTS["agent"], *names], *rows]))
+        for part, figures in (("agent", self.agents), ("large", self.large)):
+            if figures:
+                names = list(next(iter(figures.values())))
+                rows = [[key, *(f"{each[n]:.0f}" for n in names)] for key, each in figures.items()]
+                blocks.append(_table([[PARTS[part], *names], *rows]))
         return "\n\n".join(blocks) + "\n"
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bench import flannel, settings, throughput
 from bench.connections import compare_connections
-from bench.peers import agents, chart, machine, network, programs
+from bench.peers import agents, chart, large, machine, network, programs
 from bench.peers.calico import Calico
 from bench.peers.kube_router import Flannel
 from bench.peers.network import Network, Product
@@ -29,19 +29,20 @@ _ENDINGS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
 # An agent that takes less of a core has done its work.
 _IDLE_SHARE = 0.1
 _SETTLED_S = 300
+_ON_THE_SAME_NETWORKS = ("nodes", "local", "agent", "policies"), ("direct",), ("large",)
 
 
 def run(
     folder: Path, parts: Collection[str], rounds: int, path: Path, tell: Callable[[str], None]
 ) -> None:
     """Writes the figures to `path` after each part. Raises BenchError and LabError."""
-    programs.require(folder)
+    programs.require(folder, only_calico=set(parts) == {"large"})
     trial = _Trial(Results(machine.description()), rounds, path, tell, time.monotonic())
     with machine.unchanged():
-        for is_direct in (False, True):
-            if chosen := [p for p in PARTS if p in parts and (p == "direct") == is_direct]:
+        for together in _ON_THE_SAME_NETWORKS:
+            if chosen := [each for each in together if each in parts]:
                 with _removed_whole() as stack:
-                    networks = trial.start(stack, _products(folder, chosen, is_direct=is_direct))
+                    networks = trial.start(stack, _products(folder, chosen))
                     for part in chosen:
                         trial.measure(part, networks)
     trial.say("the machine's settings are as before")
@@ -56,7 +57,10 @@ def show(results: Results, path: Path) -> None:
         print(f"\nThe chart is {path.with_suffix('.svg')}.")
 
 
-def _products(folder: Path, parts: Collection[str], *, is_direct: bool) -> list[Product]:
+def _products(folder: Path, parts: Collection[str]) -> list[Product]:
+    if "large" in parts:
+        return [WeaveNet(is_fast=False, is_direct=False), Calico(folder, False, is_direct=False)]
+    is_direct = "direct" in parts
     found: list[Product] = [WeaveNet(is_fast, is_direct) for is_fast in (False, True)]
     found += [Calico(folder, is_ebpf, is_direct) for is_ebpf in (False, True)]
     if not is_direct:
@@ -98,6 +102,8 @@ class _Trial:
         self.say(PARTS[part])
         if part == "agent":
             self.results.agents.update(agents.measure(networks, _SAMPLES_A_ROUND * self.rounds))
+        elif part == "large":
+            self.results.large.update(large.measure(networks, lambda: _settle(networks), self.say))
         else:
             ours = [each for each in networks if isinstance(each.product, WeaveNet)]
             peers = [each for each in networks if not isinstance(each.product, WeaveNet)]

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from bench.figures import Row, command_line, exit_status, markdown
 from bench.plugin import BenchError
-from bench.policy import cut, events, followed, leaks, memory, packets, repair, whole_node
+from bench.policy import cut, events, followed, large, leaks, memory, packets, repair, whole_node
 from weave_lab import LabError
 
 ROUNDS = 5
@@ -31,6 +31,7 @@ def measures_with(changes: int) -> dict[str, Callable[[Path], list[Row]]]:
     """All measures by name. Each gets an empty folder."""
     return {
         "events": events.rows,
+        "large": large.rows,
         "memory": memory.rows,
         "packets": partial(packets.rows, rounds=ROUNDS, tell=tell),
         "cut": cut.rows,
