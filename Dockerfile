@@ -3,7 +3,7 @@
 ARG BASE=docker.io/library/debian:bookworm-slim
 # A Debian 12 or later with Go. Its settings, such as mirrors and CA certificates, do not reach the image.
 ARG GO_BASE=docker.io/library/golang:1.26-bookworm
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0-dev
 
 # All downloads except Debian's packages, each checked by its hash. Docker's classic builder sets no TARGETARCH.
 FROM ${GO_BASE} AS sources

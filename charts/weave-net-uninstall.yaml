@@ -16,7 +16,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 automountServiceAccountToken: false
 ---
@@ -28,7 +28,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -76,7 +76,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-uninstall}
 subjects:
@@ -90,7 +90,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
   # The Job stays for an hour. Its log names the nodes that did not clean up.
 spec:
@@ -131,13 +131,13 @@ spec:
             fsGroup: 56780
           containers:
             - name: uninstall
-              image: "docker.io/library/weave-net:0.4.0"
+              image: "docker.io/library/weave-net:0.5.0-dev"
               imagePullPolicy: IfNotPresent
               command: [python3, -m, weave_gossip.kubernetes.uninstall]
               args: [kube-system, weave-net, "name=weave-net"]
               env:
                 - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
-                - {name: IMAGE, value: "docker.io/library/weave-net:0.4.0"}
+                - {name: IMAGE, value: "docker.io/library/weave-net:0.5.0-dev"}
                 - {name: CLEANUP_COMMAND, value: "kubectl weave cleanup --image=$(IMAGE)"}
               resources: {requests: {cpu: 10m, memory: 32Mi}}
               securityContext:

@@ -17,7 +17,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 automountServiceAccountToken: false
 ---
@@ -29,7 +29,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 # Only gossip and npc get a token, through the volume api-access.
 automountServiceAccountToken: false
@@ -43,7 +43,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 data:
   egress: ""
@@ -59,7 +59,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # The addresses of the Nodes are the peers of the mesh.
@@ -121,7 +121,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -139,7 +139,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net}
 subjects:
@@ -152,7 +152,7 @@ metadata:
   name: weave-net-taints
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weave-net-taints}
 subjects:
@@ -167,7 +167,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
@@ -203,7 +203,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [""]
@@ -218,7 +218,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -233,7 +233,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net}
 subjects:
@@ -247,7 +247,7 @@ metadata:
   namespace: default
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-net-events}
 subjects:
@@ -261,7 +261,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
 subjects:
@@ -275,7 +275,7 @@ metadata:
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   # A faulty update stops at the first nodes.
@@ -290,7 +290,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/managed-by: kubectl
-        app.kubernetes.io/version: 0.4.0
+        app.kubernetes.io/version: 0.5.0-dev
         name: weave-net
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
@@ -317,7 +317,7 @@ spec:
       initContainers:
         # Creates one folder for each service. Only the service and its callers can open it.
         - name: init
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [/usr/libexec/weave/make-folders]
           resources: {requests: {cpu: 10m, memory: 16Mi}}
@@ -337,7 +337,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
       containers:
         - name: gossip
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip]
           args:
@@ -395,7 +395,7 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: mesh-secret, mountPath: /etc/weave/mesh, readOnly: true}
         - name: ipam
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_ipam]
           env:
@@ -438,7 +438,7 @@ spec:
             - {name: run, mountPath: /run/weave}
             - {name: state, mountPath: /var/lib/weave}
         - name: router
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts the router with ambient capabilities, which a pod specification cannot request. It cannot gain more.
           command: [/usr/libexec/weave/start-router]
@@ -500,7 +500,7 @@ spec:
             # Network namespaces of pods, including those created later.
             - {name: netns, mountPath: /run/netns, mountPropagation: HostToContainer}
         - name: npc
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           # Starts npc with one ambient capability. It cannot gain more.
           command: [/usr/libexec/weave/start-npc]
@@ -551,7 +551,7 @@ spec:
             - {name: state, mountPath: /var/lib/weave}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         - name: cni-shim
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cni_shim]
           env:
@@ -603,7 +603,7 @@ spec:
             - {name: cni-bin, mountPath: /opt/cni/bin}
         # Logs the story of the node, and keeps new pods away while none can be added.
         - name: weave
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_cli.sidecar]
           env:
@@ -670,11 +670,11 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-37a3b92b
+  name: weave-secret-41808d7b
   namespace: kube-system
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
   # Otherwise Argo CD would miss the finished Job, and create it again and again. The agents wait for it, so not PostSync.
   annotations: {argocd.argoproj.io/hook: Sync}
@@ -707,7 +707,7 @@ spec:
       securityContext: {fsGroup: 56780, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: secret
-          image: "docker.io/library/weave-net:0.4.0"
+          image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
           command: [python3, -m, weave_gossip.kubernetes.first_secret]
           args: ["kube-system", weave-net-mesh]
@@ -739,7 +739,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   failurePolicy: Fail
@@ -846,7 +846,7 @@ metadata:
   name: weave-net
   labels:
     name: weave-net
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 spec:
   policyName: weave-net

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-LAST_RELEASE = "8e00c089"
+LAST_RELEASE = "c6929a22"
 
 
 class ReleaseError(Exception):

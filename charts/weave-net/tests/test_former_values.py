@@ -31,6 +31,7 @@ def values_of(release):
         ("f2279f30", API),
         ("0694ada8", {"networkPolicy": {"nameServers": ["kube-system/kube-dns", "169.254.20.10"]}}),
         ("8e00c089", {}),
+        ("c6929a22", {}),
     ],
 )
 def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning, tmp_path):

@@ -119,6 +119,7 @@ async def test_upgrade_does_not_widen_the_range_of_an_earlier_release(server, pr
     [
         ("8b88488", "100%"),
         *((each, 1) for each in ("ad7b1ef1", "7e9261b2", "f2279f30", "0694ada8", "8e00c089")),
+        ("c6929a22", 1),
     ],
 )
 async def test_only_agents_with_unsigned_links_restart_together(

@@ -4,6 +4,6 @@ try:
     from weave_model._build import VERSION
 except ModuleNotFoundError:
     # Installed without make, so the commit is unknown.
-    VERSION = "0.4.0"
+    VERSION = "0.5.0-dev"
 
 __all__ = ["VERSION"]
