@@ -6,7 +6,7 @@ import ipaddress
 import json
 import logging
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -49,6 +49,8 @@ class Survey:
     # kube-proxy's clusterCIDR. None: its settings are not visible.
     proxy_cidrs: tuple[Prefix, ...] | None = None
     detect_local_mode: str = ""
+    # For the mode InterfaceNamePrefix.
+    interface_prefix: str = ""
     masquerades_all: bool = False
     # A Node says that weave-net works there, or once did.
     has_run: bool = False
@@ -67,7 +69,7 @@ class Survey:
         for name in ("k3s.io/node-args", "rke2.io/node-args"):
             with suppress(ValueError, TypeError):
                 words = json.loads(_at(item, "metadata", "annotations", name))
-                self.masquerades_all |= _is_set(words, "masquerade-all")
+                self._add_proxy_options(words)
                 if "server" in words:
                     self._add(
                         _flag(words, "cluster-cidr") or _RANCHER_PODS,
@@ -81,14 +83,14 @@ class Survey:
             self._add(_flag(words, "cluster-cidr"), _flag(words, "service-cluster-ip-range"))
             if container.get("name") == "kube-proxy" and not _flag(words, "config"):
                 self.proxy_cidrs = prefixes(_flag(words, "cluster-cidr"))
-                self.detect_local_mode = _flag(words, "detect-local-mode")
-                self.masquerades_all |= _is_set(words, "masquerade-all")
+                self._add_proxy_options(words)
 
     def add_proxy(self, configmap: Object) -> None:
         """Takes the ConfigMap kube-proxy."""
         if settings := _yaml(_at(configmap, "data", "config.conf")):
             self.proxy_cidrs = prefixes(settings.get("clusterCIDR"))
             self.detect_local_mode = str(settings.get("detectLocalMode") or "")
+            self.interface_prefix = str(_at(settings, "detectLocal", "interfaceNamePrefix") or "")
             section = "nftables" if settings.get("mode") == "nftables" else "iptables"
             self.masquerades_all |= _at(settings, section, "masqueradeAll") is True
             self._add(settings.get("clusterCIDR"), "")
@@ -97,6 +99,13 @@ class Survey:
         """Takes the ConfigMap kubeadm-config."""
         found = _yaml(_at(configmap, "data", "ClusterConfiguration")).get("networking")
         self._add(_at(found, "podSubnet"), _at(found, "serviceSubnet"))
+
+    def _add_proxy_options(self, words: Sequence[str]) -> None:
+        """Takes the arguments of kube-proxy, or of k3s, which passes them on without dashes."""
+        self.masquerades_all |= _is_set(words, "masquerade-all")
+        if mode := _flag(words, "detect-local-mode", start=r"\b"):
+            self.detect_local_mode = mode
+            self.interface_prefix = _flag(words, "pod-interface-name-prefix", start=r"\b")
 
     def _add(self, pods: object, services: object) -> None:
         """For each family the first source counts."""
@@ -214,8 +223,8 @@ def _at(value: Any, *keys: str) -> Any:
     return value
 
 
-def _flag(words: Iterable[str], name: str) -> str:
-    return ",".join(re.findall(rf"--{name}[= ]\"?([^\s\"]+)", " ".join(words)))
+def _flag(words: Iterable[str], name: str, start: str = "--") -> str:
+    return ",".join(re.findall(rf"{start}{name}[= ]\"?([^\s\"]+)", " ".join(words)))
 
 
 def _is_set(words: Iterable[str], name: str) -> bool:

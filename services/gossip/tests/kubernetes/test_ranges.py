@@ -42,6 +42,21 @@ def proxy(text):
     return {f"{SYSTEM}/configmaps/kube-proxy": {"data": {"config.conf": text}}}
 
 
+def by_prefix(prefix):
+    return f"detectLocalMode: InterfaceNamePrefix\ndetectLocal: {{interfaceNamePrefix: {prefix}}}"
+
+
+def prefix_flags(dashes, prefix):
+    mode = "detect-local-mode=InterfaceNamePrefix"
+    return dashes + mode, f"{dashes}pod-interface-name-prefix={prefix}"
+
+
+def k3s_proxy(*options):
+    words = ["agent", *(word for each in options for word in ("--kube-proxy-arg", each))]
+    metadata = {"annotations": {"k3s.io/node-args": json.dumps(words)}}
+    return {f"{NODES}/k3s": {"metadata": metadata}}
+
+
 def kubeadm(networking):
     data = {"ClusterConfiguration": f"networking:\n  {networking}"}
     return {f"{SYSTEM}/configmaps/kubeadm-config": {"data": data}}
@@ -317,6 +332,17 @@ async def test_damaged_record_is_named(server, tmp_path):
         (proxy(f"clusterCIDR: {OLD},fd00::/56"), "cluster-range", "fd00::/56"),
         (proxy("iptables: {masqueradeAll: true}"), "cluster-range", "masqueradeAll"),
         (proxy("detectLocalMode: NodeCIDR"), "cluster-range", "NodeCIDR"),
+        (proxy(by_prefix("cali")), "cluster-range", "prefix 'cali'"),
+        (proxy(by_prefix("vethwepl1")), "cluster-range", "interfaceNamePrefix to vethwepl"),
+        (proxy("detectLocalMode: InterfaceNamePrefix"), "cluster-range", "prefix ''"),
+        (program("kube-proxy", *prefix_flags("--", "lxc")), "cluster-range", "prefix 'lxc'"),
+        (k3s_proxy(*prefix_flags("", "cali")), "cluster-range", "prefix 'cali'"),
+        (k3s_proxy("detect-local-mode=BridgeInterface"), "cluster-range", "BridgeInterface"),
+        (
+            proxy("{detectLocalMode: BridgeInterface, detectLocal: {bridgeInterface: weave}}"),
+            "cluster-range",
+            "BridgeInterface",
+        ),
         (program("kube-proxy", "--masquerade-all"), "cluster-range", "masqueradeAll"),
         (sliced("10.244.1.0/24"), "cluster-range", USUAL),
         (service_cidr("10.43.0.0/16") | pod("10.43.0.9"), "service-overlap", "default/web"),
@@ -418,3 +444,12 @@ async def test_stored_range_replaces_only_a_record_that_contradicts_most_nodes(
 
 def _record(server):
     return base64.b64decode(server.objects[RECORD]["data"]["ranges"].partition(":")[2]).decode()
+
+
+@pytest.mark.parametrize("prefix", ["veth", "vethwepl"])
+async def test_prefix_of_our_pod_links_needs_no_cluster_cidr(server, tmp_path, prefix):
+    await fill(server, proxy(f"{by_prefix(prefix)}\nclusterCIDR: {USUAL}"))
+
+    await agent(server, tmp_path, OLD).start((), ())
+
+    assert not cluster_ranges.read(tmp_path).warnings

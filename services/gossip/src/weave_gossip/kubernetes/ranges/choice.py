@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from weave_gossip.errors import StartError
 from weave_kubernetes.survey import Survey
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.filesystem.cluster_ranges import ClusterRanges, Mismatch
@@ -109,8 +110,15 @@ def _masquerades(ranges: tuple[Prefix, ...], survey: Survey) -> Iterator[str]:
             f"kube-proxy has detectLocalMode {mode}, so it masquerades {harm}. "
             f"Use the mode ClusterCIDR. {remedy}"
         )
+    elif mode == "InterfaceNamePrefix":
+        links, given = FOOTPRINT.pod_link_prefix, survey.interface_prefix
+        if not (given and links.startswith(given)):
+            yield (
+                f"kube-proxy knows pods by the interface prefix {given!r}, so it masquerades "
+                f"{harm}. Set its detectLocal.interfaceNamePrefix to {links}, and restart it"
+            )
     elif survey.proxy_cidrs is not None:
-        if mode != "InterfaceNamePrefix" and _exceeds(ranges, survey.proxy_cidrs):
+        if _exceeds(ranges, survey.proxy_cidrs):
             theirs = joined(survey.proxy_cidrs)
             yield f"kube-proxy has clusterCIDR {theirs}, so it masquerades {harm}. {remedy}"
     elif _exceeds(ranges, survey.pod_cidrs) or (
