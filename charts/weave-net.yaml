@@ -507,7 +507,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
-            - {name: WEAVE_STRICT_NODE_EGRESS, value: "false"}
+            - {name: WEAVE_STRICT_NODE_EGRESS, value: "true"}
             - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}
             - {name: WEAVE_NAME_GRACE, value: "60s"}
             - {name: WEAVE_PREFLIGHT, value: "true"}

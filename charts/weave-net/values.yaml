@@ -86,8 +86,8 @@ networkPolicy:
   staging: false
   # The namespaces whose connections each node records for eight days, for `kubectl weave flows --since` and `policy suggest`. `["*"]` stands for all.
   record: []
-  # Egress policies also judge the connections of a pod to its own node.
-  strictNodeEgress: false
+  # Egress policies also judge the connections of a pod to its own node. With `false`, no NetworkPolicy keeps a pod from the kubelet or another program of its node.
+  strictNodeEgress: true
   # The resolvers whose answers open the `domainNames` of policies and give names to recorded connections: addresses, and Services as `namespace/name`.
   nameServers: [kube-system/kube-dns, 169.254.20.10, 169.254.25.10]
   # How long the address of a domain name stays open after its TTL.

@@ -342,6 +342,7 @@ MASQUERADER = daemonset("masq", {"image": "networking/ip-masq-agent:v2"})
             "REVIEW",
             "endPort",
         ),
+        ({"networkpolicies": policy(policyTypes=["Egress"])}, "REVIEW", "reach its own node"),
     ],
 )
 def test_check_reads_the_settings_of_installers(migration, objects, level, words):

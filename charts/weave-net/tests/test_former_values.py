@@ -40,12 +40,24 @@ def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning,
     chart = shutil.copytree(CHART, tmp_path / "chart")
     (chart / "values.yaml").write_text(values_of(release))
     meaning = meaning | {"ipam": former["ipam"]}
+    if "strictNodeEgress" in former["networkPolicy"]:
+        policies = meaning.get("networkPolicy", {}) | {"strictNodeEgress": False}
+        meaning["networkPolicy"] = policies
     same_mtu = {"reserveMtu": "reserveMtu" in former}
 
     assert render(former, *FIXED) == render(meaning, *FIXED)
     assert render({"alwaysRenderHooks": True}, *FIXED, chart=chart) == render(
         meaning | same_mtu, *FIXED
     )
+
+
+def test_notes_say_when_reused_values_leave_the_own_node_open():
+    words = "do NOT keep a pod from its own node"
+    former = yaml.safe_load(values_of("c6929a22")) | {"encryption": "on"}
+
+    assert words in notes(former)
+    assert words not in notes()
+    assert environment(containers({})["npc"])["WEAVE_STRICT_NODE_EGRESS"] == "true"
 
 
 def test_later_value_gets_its_default_and_given_values_stay(tmp_path):

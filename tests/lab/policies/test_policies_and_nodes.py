@@ -34,7 +34,6 @@ def cluster():
     environment = {
         "EXPECT_NPC": "true",
         "WEAVE_POD_SOURCE": "mesh",
-        "WEAVE_STRICT_NODE_EGRESS": "true",
         "WEAVE_GATEWAY_PODS": "default/vpn-*=172.29.0.0/24,default/vpn-*=fd00::/8",
     }
     spec = LabSpec("t-node-pol", 2, ",".join(RANGES), environment, host="kubernetes")

@@ -40,6 +40,13 @@ def changes(
         and (wide := list(filter(_has_range, plain)))
     ):
         yield f"Weave Net ignores endPort. For new pods, all ports up to it open: {names(wide)}."
+    closing = [each for each in plain if _may_close_own_node(each)]
+    if old.kind == WEAVE_NET and old.enforces_policies and closing:
+        yield (
+            "Weave Net lets each pod reach its own node. From the install on, egress policies "
+            "apply to that, too, unless networkPolicy.strictNodeEgress is false. "
+            f"Allow what their pods need there, such as the API server or DNS: {names(closing)}."
+        )
     if old.kind == WEAVE_NET and plain:
         yield "Weave Net lets all multicast pass. For new pods, ingress rules apply to it."
         if silent := list(filter(_sends_to_no_group, plain)):
@@ -76,6 +83,12 @@ def _tells_apart(policy: Object, old: Sequence[Prefix], new: Sequence[Prefix]) -
     pairs = [(one, other) for one in old for other in new if one.family is other.family]
     allowed = list(map(_blocks, _rules(policy)))
     return any(overlap(pair, each) and subtract(pair, each) for each in allowed for pair in pairs)
+
+
+def _may_close_own_node(policy: Object) -> bool:
+    spec = policy["spec"]
+    is_open = any(not (rule.get("to") or rule.get("ports")) for rule in spec.get("egress", ()))
+    return "Egress" in spec.get("policyTypes", ()) and not is_open
 
 
 def _sends_to_no_group(policy: Object) -> bool:

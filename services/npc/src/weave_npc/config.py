@@ -129,7 +129,7 @@ class Config(LiveOptions, StoreOptions):
         help="the namespaces whose connections are recorded for eight days; *: all",
     )
     strict_node_egress: bool = option(
-        False,
+        True,
         chart="networkPolicy.strictNodeEgress",
         harmless=True,
         help="NetworkPolicies also judge the connections of a pod to its own node",

@@ -25,7 +25,7 @@ _Traffic = tuple[frozenset[Family], tuple[Span, ...]]
 class Difference:
     """Connections from each of the sources to each of the destinations change their verdict.
 
-    Left out are connections of a pod to itself, and those between a pod and its own node.
+    Left out are connections of a pod to itself, and those that `Ends.near` names for its node.
     `turns` has the decisions that differ from before. A pair of ends has one difference for each
     verdict, with all its traffic, unless its families differ.
     """

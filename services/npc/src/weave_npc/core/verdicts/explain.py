@@ -95,6 +95,8 @@ def judgement_text(judgement: Judgement) -> str:
         case Reason.DEFAULT_DENY:
             chosen = _SELECTS[judgement.direction]
             return f"{where}: {listed} selects the {chosen}, and no rule allows it"
+        case Reason.OWN_NODE if judgement.direction is Direction.EGRESS:
+            return f"{where}: with strictNodeEgress off, no NetworkPolicy keeps a pod from its node"
         case _:
             return f"{where}: {judgement.reason.value}"
 
