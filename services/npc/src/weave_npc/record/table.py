@@ -2,6 +2,9 @@
 
 Its hooks follow those of the policies, and no rule drops a packet. It knows pods by the names of
 their links, so it stays the same while pods come and go.
+
+A DNS cache on the node turns conntrack off for its packets. There each datagram or SYN of a pod
+counts as a connection, and the cache's datagram or SYN as its answer.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from weave_model.footprint import FOOTPRINT
+from weave_model.prefix import Family
 from weave_netlink.nftables import Code, Kind, Messages, decide
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
@@ -36,7 +40,26 @@ _PASSED, _ANSWERED = (
 _TRANSPORT, _IN_NAME, _OUT_NAME, _CT_STATE, _CT_STATUS, _EQUAL = 2, 6, 7, 0, 2, 0
 _ESTABLISHED, _NEW, _CONFIRMED = (struct.pack("=I", each) for each in (2, 8, 8))
 _SYN, _ABORT = b"\x02", b"\x06"
+_UNTRACKED, _DNS_PORT, _L4PROTO = struct.pack("=I", 64), struct.pack(">H", 53), 16
 _ACCEPT = decide(Code.ACCEPT)
+
+
+class _Replies(Tally):
+    """Counts an untracked reply under the key of its request."""
+
+    def _source(self, family: Family) -> bytes:
+        return expressions.address(End.DESTINATION, family, 0)
+
+    def _key(self, family: Family, *, has_port: bool) -> bytes:
+        at = 2 * family.octets
+        port = expressions.payload(_TRANSPORT, 0, 2, at + 4)
+        if not has_port:
+            port += expressions.masked(bytes(2), at + 4)
+        server = expressions.address(End.SOURCE, family, family.octets)
+        return self._source(family) + server + expressions.meta(_L4PROTO, at) + port
+
+
+_TO_CACHE, _FROM_CACHE = Tally("to-cache"), _Replies("from-cache")
 
 
 class Counters(NamedTuple):
@@ -80,8 +103,8 @@ class RecordTable:
         """What was added since the readings in `growths`."""
         # In this order, a connection that begins meanwhile does not seem to lack its answer.
         passed, answered = (
-            chain(*(tally.read(self._socket, self._messages, growths) for tally in both))
-            for both in (_PASSED, _ANSWERED)
+            chain(*(tally.read(self._socket, self._messages, growths) for tally in tallies))
+            for tallies in ((*_PASSED, _TO_CACHE), (*_ANSWERED, _FROM_CACHE))
         )
         return Counters(answered, passed, self.read_blocked(growths))
 
@@ -91,7 +114,7 @@ class RecordTable:
 
 
 def _requests(messages: Messages) -> Iterator[Request]:
-    tallies = *_PASSED, *_ANSWERED
+    tallies = *_PASSED, *_ANSWERED, _TO_CACHE, _FROM_CACHE
     yield messages.table()
     for tally in tallies:
         yield from tally.sets(messages)
@@ -133,7 +156,23 @@ def _chains() -> dict[str, BaseChain]:
         to_pod + goto(_ANSWERED[0].name),
         goto(_ANSWERED[1].name),
     )
-    places = {"to-links": base.BEFORE_PODS, "to-programs": base.BEFORE_PROGRAMS}
-    hooks = {name: BaseChain(hook, (at, priority + 1)) for name, (at, priority) in places.items()}
+    is_untracked = state + expressions.has_bits(_UNTRACKED)
+    from_dns, to_dns = (
+        is_untracked
+        + expressions.payload(_TRANSPORT, at, 2)
+        + expressions.compare(_EQUAL, _DNS_PORT)
+        for at in (0, 2)
+    )
+    places = {
+        "to-links": (
+            base.BEFORE_PODS,
+            from_dns + to_pod + expressions.is_local() + goto(_FROM_CACHE.name),
+        ),
+        "to-programs": (base.BEFORE_PROGRAMS, to_dns + from_pod + goto(_TO_CACHE.name)),
+    }
+    hooks = {
+        name: BaseChain((*hook, of_cache), (at, priority + 1))
+        for name, ((at, priority), of_cache) in places.items()
+    }
     counting = {"answer": BaseChain(answer), "sort": BaseChain(sort), **hooks}
     return counting | answer_rules.chains(to_pod)
