@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import ipaddress
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -77,6 +80,8 @@ class Facts:
     # Those behind the Service `kubernetes`.
     api_addresses: set[str] = field(default_factory=set)
     api_ports: set[int] = field(default_factory=set)
+    # The addresses at which node-local-dns answers on each node.
+    dns_caches: set[str] = field(default_factory=set)
     # The namespaces, names and ports of the Services that the API server calls.
     webhooks: set[tuple[str, str, int]] = field(default_factory=set)
     # The labels in the pod templates of workloads, also of those that have no pod now.
@@ -95,7 +100,12 @@ class Facts:
     def add_pod(self, pod: Object) -> None:
         """Takes an object. Policies select no pod with the host's network."""
         metadata, spec = pod["metadata"], pod["spec"]
-        if spec.get("hostNetwork") or pod["status"].get("phase") in ("Succeeded", "Failed"):
+        if pod["status"].get("phase") in ("Succeeded", "Failed"):
+            return
+        if spec.get("hostNetwork"):
+            # Each workload gets a rule for a cache, so a tenant must not be able to declare one.
+            if metadata["namespace"] == "kube-system":
+                self.dns_caches.update(a for each in spec["containers"] for a in _cached_at(each))
             return
         running = self.add_labels(
             metadata["namespace"], metadata["name"], metadata.get("labels", {})
@@ -157,6 +167,13 @@ class Facts:
         listed = endpoint_slice.get("endpoints") or ()
         self.api_addresses.update(address for each in listed for address in each["addresses"])
         self.api_ports.update(each["port"] for each in endpoint_slice.get("ports") or ())
+
+
+def _cached_at(container: Object) -> Iterator[str]:
+    words = " ".join((*container.get("command", ()), *container.get("args", ())))
+    for text in ",".join(re.findall(r"(?<!\S)--?localip[= ](\S+)", words)).split(","):
+        with suppress(ValueError):
+            yield str(ipaddress.ip_address(text))
 
 
 def _probed(container: Object) -> Iterator[Any]:

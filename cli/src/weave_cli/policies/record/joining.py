@@ -42,6 +42,8 @@ class Link:
     # The present policies that deny blocked connections, also of pods with other labels than the
     # latest.
     denials: tuple[str, ...] = ()
+    # From a pod to the node on which it runs.
+    is_to_own_node: bool = False
 
     @property
     def namespaces(self) -> set[str]:
@@ -82,6 +84,7 @@ def join(
     """`missing` has the cause for each node without an answer, and `born` the times of Nodes."""
     same: defaultdict[tuple[Party, Party, str, int, bool], list[Edge]] = defaultdict(list)
     labels: defaultdict[Workload, list[Mapping[str, str]]] = defaultdict(list)
+    to_own_node = set[tuple[Party, Party, str, int]]()
     for record in records:
         for edge in record.edges:
             for end in (each for each in (edge.source, edge.destination) if each.kind == POD):
@@ -90,7 +93,13 @@ def join(
             is_own = (edge.source.kind, edge.source.name, edge.via) == (NODE, record.node, "")
             ends = _plain(edge.source), _plain(edge.destination)
             same[*ends, edge.protocol, edge.port, is_own].append(edge)
-    found = (e for key, edges in same.items() for e in _by_name(edges, is_like_probe=key[-1]))
+            if (edge.destination.kind, edge.destination.name) == (NODE, record.node):
+                to_own_node.add((*ends, edge.protocol, edge.port))
+    found = (
+        replace(link, is_to_own_node=True) if key[:-1] in to_own_node else link
+        for key, edges in same.items()
+        for link in _by_name(edges, is_like_probe=key[-1])
+    )
     links = sorted(found, key=_order)
     recorded = {each for record in records for each in record.namespaces}
     period = _period(records)

@@ -51,6 +51,9 @@ def place(end: Party, protocol: str, number: int) -> str:
 def allow_command(source: Party, destination: Party, protocol: str, number: int) -> str:
     """The command that prints the rules for a call. Empty: no rule can allow it."""
     ends = [_allowed_end(end) for end in (source, destination)]
+    if (destination.kind, number) == ("node", 53):
+        # A DNS cache has an address that the Node lacks.
+        ends[1] = destination.address or ends[1]
     if not (number and all(ends) and "pod" in (source.kind, destination.kind)):
         return ""
     return shlex.join(["kubectl", "weave", "policy", "allow", *ends, port(protocol, number)])

@@ -10,6 +10,7 @@ from weave_cli.console.failure import Unusable
 from weave_cli.policies.record import words
 from weave_cli.policies.record.facts import Facts, Object, Port, Running
 from weave_cli.policies.record.joining import NODE, OUTSIDE, POD, Joined
+from weave_cli.policies.suggest.needs import dns_caches
 from weave_cli.policies.suggest.policies import Block, is_within
 from weave_cli.policies.suggest.workloads import Workloads
 from weave_client import Party
@@ -47,6 +48,7 @@ class Ends:
     ) -> None:
         self._facts, self._nodes, self._default = facts, nodes, default
         self._ranges = [Block.of(each).network for each in joined.pod_ranges]
+        self._caches = dns_caches(joined, facts)
         declared = {name: [labels] for name, labels in facts.declared.items()}
         self._names = sorted({*declared, *joined.labels, *facts.running})
         self.known = Workloads(joined, facts, declared)
@@ -102,6 +104,8 @@ class Ends:
             return Party(NODE, name=word, address=min(both or own.node_addresses, default=""))
         if block := _block(word):
             address = str(block.network.network_address if block.is_single else block.network)
+            if address in self._caches:
+                return Party(NODE, address=address)
             for service in (each for each in self._facts.services if address in each.addresses):
                 name = f"{service.namespace}/svc/{service.name}"
                 raise Unusable(f"{word} is the address of a Service: name it as {name}")

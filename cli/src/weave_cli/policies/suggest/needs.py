@@ -10,6 +10,7 @@ from typing import NamedTuple
 from weave_cli.console.failure import Unusable
 from weave_cli.policies.record.facts import Facts, Port, Running, Service
 from weave_cli.policies.record.joining import NODE, OTHER, OUTSIDE, POD, Joined, Link
+from weave_cli.policies.record.offers import lacks_rule
 from weave_cli.policies.suggest.policies import EGRESS, INGRESS, Block, End, Policies, is_within
 from weave_cli.policies.suggest.selectors import Selector
 from weave_cli.policies.suggest.workloads import SERVICE_LB, Workloads
@@ -19,6 +20,7 @@ from weave_model.workloads import Workload
 # The order of the rules in a policy.
 DNS, PODS, API, NODES, ANYONE, ADDRESSES = range(6)
 API_TITLE, NODES_TITLE = "The API server", "The nodes"
+_CACHE_TITLE = "The DNS cache on the node"
 # Stands for each pod of each namespace.
 ANY_POD = Workload("", "", "")
 # With more clients than this, a port counts as public although they keep their addresses.
@@ -72,7 +74,8 @@ class Advisor:
         self._api_ips = {address for each in api for address in each.addresses}
         ends = (end for link in joined.links for end in (link.source, link.destination))
         # A node has further addresses, and may be gone.
-        seen = {end.address for end in ends if end.kind == NODE and end.address}
+        self._caches = dns_caches(joined, facts)
+        seen = {end.address for end in ends if end.kind == NODE and end.address} - self._caches
         nodes = self._widened(facts.node_addresses | seen, subnets.nodes, subnets.nodes)
         self.nodes = Who(NODES, nodes, NODES_TITLE)
         self._subnets = subnets
@@ -111,9 +114,17 @@ class Advisor:
 
     def dns(self) -> list[Need]:
         """A pod may have looked its names up before the record began. Its successor must, too."""
-        return [
-            Need(EGRESS, who, port) for who, ports in self._resolvers.values() for port in ports
-        ]
+        caches = ((_cache(each), _DNS_PORTS) for each in sorted(self._caches))
+        resolvers = *self._resolvers.values(), *caches
+        return [Need(EGRESS, who, port) for who, ports in resolvers for port in ports]
+
+    def is_allowed_again(self, link: Link) -> bool:
+        """Whether a call to the API server gets a rule although the policies lack one now.
+
+        Without `strictNodeEgress` it has passed them, as long as its pod ran on that node.
+        """
+        is_denied = link.is_allowed is False and lacks_rule(link.reasons)
+        return is_denied and link.is_to_own_node and self._is_api(link)
 
     def links(self, own: Workload, direction: str) -> Sequence[Link]:
         """Those that the record has, also with the way that they take after a move of the pod."""
@@ -166,7 +177,7 @@ class Advisor:
         is_sharing = not (link.blocked or link.unanswered) and _call(link) in self._working
         if not link.connections and not is_sharing:
             return "was blocked" if link.blocked else "got no answer"
-        if link.is_allowed is False:
+        if link.is_allowed is False and not self.is_allowed_again(link):
             return "a policy denies it now"
         if link.destination.kind == OTHER:
             return "" if link.destination.domain else "too many destinations"
@@ -221,19 +232,25 @@ class Advisor:
         return not self._present.isolating(own, direction) or all(allowed)
 
     def _server(self, link: Link) -> Who:
-        target, facts = link.destination, self._facts
+        target = link.destination
         if target.kind == POD:
             who, ports = self._resolvers.get(self._known.of(target), (None, []))
             return who if who and _port(link) in ports else Who(PODS, (self._known.of(target),))
-        is_api = target.address in facts.api_addresses and link.port in facts.api_ports
-        if facts.api_addresses and (is_api or self._api_ips.intersection(link.via)):
+        if self._is_api(link):
             return self._api(target.address)
+        if target.address in self._caches:
+            return _cache(target.address)
         if target.kind == NODE:
             return self.nodes
         if target.kind == OTHER and target.domain:
             # The name has had more addresses than the record lists.
             return Who(ADDRESSES, (target.domain,), target.domain)
         return Who(ADDRESSES, _blocks(filter(None, [target.address])), target.domain)
+
+    def _is_api(self, link: Link) -> bool:
+        facts = self._facts
+        is_known = link.destination.address in facts.api_addresses and link.port in facts.api_ports
+        return is_known or bool(facts.api_addresses and self._api_ips.intersection(link.via))
 
     def _api(self, *former: str) -> Who:
         given, addresses = self._subnets, {*self._facts.api_addresses, *former}
@@ -250,6 +267,21 @@ class Advisor:
     def _without_pods(self, block: Block) -> Block:
         inside = (e.network for e in self._ranges if is_within(e.network, block.network))
         return Block(block.network, tuple(each for each in inside if each != block.network))
+
+
+def dns_caches(joined: Joined, facts: Facts) -> set[str]:
+    """The addresses that each node has for a DNS cache: link-local ones, or a ClusterIP."""
+    cluster_ips = {address for each in facts.services if each.has_dns for address in each.addresses}
+    asked = (link.destination for link in joined.links if _port(link) in _DNS_PORTS)
+    return facts.dns_caches | {
+        address
+        for address in {end.address for end in asked if end.kind == NODE and end.address}
+        if address in cluster_ips or Block.of(address).network.is_link_local
+    }
+
+
+def _cache(address: str) -> Who:
+    return Who(DNS, _blocks([address]), _CACHE_TITLE)
 
 
 def without_named(links: Iterable[Link], record: Iterable[Link]) -> list[Link]:

@@ -10,7 +10,7 @@ from weave_cli.policies.record.facts import Facts, Port
 from weave_cli.policies.record.joining import Link
 from weave_cli.policies.suggest import policy_text
 from weave_cli.policies.suggest.drafts import allowing, is_single
-from weave_cli.policies.suggest.needs import ADDRESSES, API, NODES, Advisor, Need
+from weave_cli.policies.suggest.needs import ADDRESSES, API, DNS, NODES, Advisor, Need
 from weave_cli.policies.suggest.policies import (
     ACCEPT,
     EGRESS,
@@ -106,7 +106,7 @@ class Review:
                 self._used[hit.rule] |= {hit.peer, hit.port, ()}
                 if link:
                     self._links[hit.rule][link] = None
-            if hits and not need.obstacle and all(map(is_single, hits)):
+            if hits and not need.obstacle and need.who.rank != DNS and all(map(is_single, hits)):
                 cause, what = _age(need)
                 self._ageing[cause][f"{own}{what}"] = None
             if hits:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from weave_cli.policies.record import words
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import POD, UNKNOWN, Joined, Link
 from weave_cli.policies.suggest import policy_text
@@ -96,6 +97,7 @@ def suggest(
     review = Review(result, needs | dns)
     remarks = [
         *review.missing(facts, advisor, wishes.namespaces),
+        *_allowed_again(advisor, needs, wishes),
         *review.ageing(),
         *(
             f"{own} gets addresses in place of names, because {why}."
@@ -128,6 +130,19 @@ def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
     # The rule for the API server may have had the subnet of the nodes.
     own = () if given.nodes else tuple(each for each in former(API_TITLE) if each not in nodes)
     return Subnets(nodes, given.control_plane or own)
+
+
+def _allowed_again(
+    advisor: Advisor, workloads: Iterable[Workload], wishes: Wishes
+) -> Iterator[str]:
+    for own in workloads if EGRESS in wishes.directions else ():
+        for link in advisor.links(own, EGRESS):
+            if link.connections and advisor.is_allowed_again(link):
+                place = words.place(link.destination, link.protocol, link.port)
+                yield (
+                    f"Allowed again: {own} to {place}, the API server on its own node, "
+                    "which the present policies deny. Remove the rule if they are right."
+                )
 
 
 def _with_new_dns(
