@@ -184,7 +184,7 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
 
 def _way(item: Item, view: pb.InspectResponse, other: End) -> str:
     interface = item.attachment.key.interface
-    if other.place is Place.NODE or not view.second.interface:
+    if other.place is Place.NODE or view.second.interface in ("", "lo"):
         return f"{interface} is complete"
     device, there = view.second.interface, "the outside" if other.is_example else other.bare
     return f"{interface} is complete, and packets to {there} leave through {device}"

@@ -261,12 +261,20 @@ def elsewhere(case: Case, question: str) -> Iterator[Step]:
         elif end.place is Place.OLD_POD:
             told = f"{end} is in the old network, which weave-net cannot examine"
             yield Step(part, Result.NOTE if case.is_proven else Result.ELSEWHERE, told)
+        elif end.place is Place.OUTSIDE and end is case.destination and _stays_here(case):
+            yield Step(part, Result.NOTE, f"this node itself has the address {end}")
         elif end.place is Place.OUTSIDE and not end.is_example and not is_tried:
             told = f"no pod and no node has the address {end}, so this node cannot examine it"
             if end is case.destination and case.translation and not case.translation.problem:
                 told = f"no pod and no node has the address {end}, and no rule here translates it"
             advice = "If it is a Service, ask for a pod behind it" if may_be_service(case) else ""
             yield Step(part, Result.ELSEWHERE, told, advice)
+
+
+def _stays_here(case: Case) -> bool:
+    """Whether the node takes the packets of its pod itself, as it does for a DNS cache."""
+    view = case.source_sandbox and case.source_sandbox.view
+    return case.source.place is Place.POD and bool(view and view.second.interface == "lo")
 
 
 def may_be_service(case: Case) -> bool:
