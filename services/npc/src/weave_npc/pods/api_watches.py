@@ -1,12 +1,18 @@
-"""Keeps the watches that the directory wants, and gives it their events."""
+"""Keeps the watches that the directory wants, and gives it their events.
+
+Pods with hostNetwork stay here. No policy applies to them, and only warnings need them.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
 
-from weave_kubernetes.api import ApiClient, WatchEvent, with_query
+import msgspec
+
+from weave_kubernetes.api import ApiClient, Page, WatchEvent, with_query
 from weave_kubernetes.freshness import CheckedFollower
 from weave_npc.cluster import objects
 from weave_npc.core.facts import Pod, PodKey
@@ -15,11 +21,44 @@ from weave_runtime.tasks.cancelling import cancel_until_done
 
 PODS = "/api/v1/pods"
 # The API server itself says that a pod is gone as soon as it has completed.
-_RUNNING = "status.phase!=Succeeded,status.phase!=Failed,spec.hostNetwork=false"
+_RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
 # Other nodes rely on the watch of this node's pods. If it hangs, it fails 10 s after this time.
 WATCH_S = 32
 # If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
 FETCH_S = 3.0
+
+
+class _Seen(NamedTuple):
+    pod: Pod
+    is_on_host: bool
+
+
+class _Spec(msgspec.Struct, rename="camel"):
+    host_network: bool = False
+
+
+class _Network(msgspec.Struct):
+    metadata: objects.Metadata
+    spec: _Spec
+
+
+class _Codec:
+    """Reads pods, each with its kind of network."""
+
+    def __init__(self, *, are_remote: bool) -> None:
+        self._pods = objects.pods(are_remote=are_remote)
+        self._networks = objects.ObjectCodec(_Network, lambda raw: raw.spec.host_network)
+
+    def page(self, text: bytes) -> Page[_Seen]:
+        page = self._pods.page(text)
+        seen = list(map(_Seen, page.items, self._networks.page(text).items))
+        return Page(seen, page.following, page.version)
+
+    def event(self, line: bytes) -> WatchEvent[_Seen]:
+        event = self._pods.event(line)
+        # Most events need no second reading.
+        is_on_host = b'"hostNetwork"' in line and self._networks.event(line).item
+        return WatchEvent(event.kind, event.version, _Seen(event.item, is_on_host))
 
 
 class ApiWatches:
@@ -37,28 +76,34 @@ class ApiWatches:
         self._on_event = on_event
         self._rng = rng
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self.followers: dict[str, CheckedFollower[Pod]] = {}
+        self._watches: dict[str, _Watch] = {}
+        self.followers: dict[str, CheckedFollower[_Seen]] = {}
+
+    def host_pods(self) -> Iterator[Pod]:
+        """The pods with hostNetwork of the nodes that are watched, which include this one."""
+        return (pod for watch in self._watches.values() for pod in watch.host_pods.values())
 
     async def update(self, tasks: asyncio.TaskGroup) -> None:
         """Starts and ends watches."""
         wanted = self._directory.wanted
         for scope in wanted.keys() - self.followers.keys():
-            watch = _Watch(scope, self._directory, self._on_event)
+            watch = self._watches[scope] = _Watch(scope, self._directory, self._on_event)
             path = with_query(PODS, {"fieldSelector": _selector(scope)})
             is_own = scope == self._directory.node
-            codec, lasts_s = objects.pods(are_remote=not is_own), WATCH_S if is_own else 0
+            codec, lasts_s = _Codec(are_remote=not is_own), WATCH_S if is_own else 0
             self.followers[scope] = watch.follower = CheckedFollower(
                 self._api, path, codec, watch, self._rng, after=wanted[scope], lasts_s=lasts_s
             )
             self._tasks[scope] = tasks.create_task(watch.follower.run())
         for scope in self.followers.keys() - wanted.keys():
-            del self.followers[scope]
+            del self.followers[scope], self._watches[scope]
             await cancel_until_done(self._tasks.pop(scope))
 
     async def fetch(self, key: PodKey) -> None:
         """Asks for a pod of this node whose event has not come. Raises ApiAway and ApiRefused."""
         # The same selection as that of the watch, which reports the end of the pod.
-        query = {"fieldSelector": f"metadata.name={key.name},{_selector(self._directory.node)}"}
+        selector = f"metadata.name={key.name},{_selector(self._directory.node)}"
+        query = {"fieldSelector": f"{selector},spec.hostNetwork=false"}
         path = with_query(f"/api/v1/namespaces/{key.namespace}/pods", query)
         try:
             async with asyncio.timeout(FETCH_S):
@@ -72,20 +117,28 @@ class ApiWatches:
 class _Watch:
     """The listener of one scope."""
 
-    follower: CheckedFollower[Pod]
+    follower: CheckedFollower[_Seen]
 
     def __init__(self, scope: str, directory: PodDirectory, on_event: Callable[[], None]) -> None:
         self._scope = scope
         self._directory = directory
         self._on_event = on_event
+        self.host_pods: dict[PodKey, Pod] = {}
 
-    def listed(self, items: list[Pod]) -> None:
-        self._directory.listed(self._scope, items, self.follower.version)
+    def listed(self, items: list[_Seen]) -> None:
+        self.host_pods = {pod.key: pod for pod, is_on_host in items if is_on_host}
+        pods = [pod for pod, is_on_host in items if not is_on_host]
+        self._directory.listed(self._scope, pods, self.follower.version)
         self._on_event()
 
-    def changed(self, event: WatchEvent[Pod]) -> None:
-        is_deleted = event.kind == "DELETED"
-        self._directory.changed(self._scope, event.item, int(event.version), is_deleted=is_deleted)
+    def changed(self, event: WatchEvent[_Seen]) -> None:
+        (pod, is_on_host), is_deleted = event.item, event.kind == "DELETED"
+        if not is_on_host:
+            self._directory.changed(self._scope, pod, int(event.version), is_deleted=is_deleted)
+        elif is_deleted:
+            self.host_pods.pop(pod.key, None)
+        else:
+            self.host_pods[pod.key] = pod
         self._on_event()
 
     def away(self) -> None:

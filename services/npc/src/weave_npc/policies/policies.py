@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from weave_npc.cluster.objects import FoundPolicy, PolicyObject
@@ -22,6 +22,8 @@ class Problem(NamedTuple):
     texts: tuple[str, ...]
     # Only for an object whose kind or version npc does not enforce at all.
     api_version: str = ""
+    # It depends on pods, of which other nodes may not know.
+    is_futile: bool = False
 
 
 class Policies:
@@ -37,6 +39,9 @@ class Policies:
         self._staging = staging
         # Those with the annotation that asks for staging.
         self._asking: dict[PolicyRef, FoundPolicy] = {}
+        # Each policy with the problems of its object alone.
+        self._written: dict[PolicyRef, Problem] = {}
+        self._futile: dict[PolicyRef, tuple[str, ...]] = {}
 
     def allow_staging(self, staging: Staging) -> None:
         """Takes a new value of the option."""
@@ -52,12 +57,11 @@ class Policies:
         self._asking.pop(ref, None)
         if found.stage:
             self._asking[ref] = found
-        known = self.problems.pop(ref, None)
-        if texts:
-            self.problems[ref] = Problem(found.about, texts)
-            if known is None or known.texts != texts:
-                log.warning("%s is not enforced as written: %s", ref, "; ".join(texts))
-            self.problems_changed.set()
+        if ref in self._written and self._written[ref].about != found.about:
+            # The Event would name the new generation with the findings about the old one.
+            self._futile.pop(ref, None)
+        self._written[ref] = Problem(found.about, texts)
+        self._report(ref)
         self.staged.pop(ref, None)
         if policy.is_staged:
             self.staged[ref] = found.about
@@ -65,6 +69,13 @@ class Policies:
         if policy.names:
             self.naming[ref] = found.about
         self._enforcement.put_policy(policy)
+
+    def put_futile(self, found: Mapping[PolicyRef, tuple[str, ...]]) -> None:
+        """Takes all policies with parts that cannot work."""
+        before = self._futile
+        self._futile = {ref: texts for ref, texts in found.items() if ref in self._written}
+        for ref in {ref for ref, _ in before.items() ^ self._futile.items()}:
+            self._report(ref)
 
     def put_unenforced(self, found: Iterable[Problem]) -> None:
         """Takes all objects of kinds and versions that npc does not enforce."""
@@ -83,4 +94,15 @@ class Policies:
         self.staged.pop(ref, None)
         self.naming.pop(ref, None)
         self._asking.pop(ref, None)
+        self._written.pop(ref, None)
+        self._futile.pop(ref, None)
         self._enforcement.remove_policy(ref)
+
+    def _report(self, ref: PolicyRef) -> None:
+        known, written = self.problems.pop(ref, None), self._written[ref]
+        if texts := (*written.texts, *self._futile.get(ref, ())):
+            self.problems[ref] = Problem(written.about, texts, is_futile=ref in self._futile)
+            if known is None or known.texts != texts:
+                log.warning("%s is not enforced as written: %s", ref, "; ".join(texts))
+        if known or texts:
+            self.problems_changed.set()

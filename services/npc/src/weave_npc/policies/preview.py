@@ -7,16 +7,20 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import NamedTuple
 
 from weave_model.errors import Absent
-from weave_model.prefix import Family, Prefix
+from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.changes.change import Outcome, compare
+from weave_npc.core.changes.ends import End, ends_text
 from weave_npc.core.changes.sides import Turn, Worlds
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Node, Pod
+from weave_npc.core.facts import Node, Pod, Protocol
 from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
 from weave_npc.core.verdicts.explain import flow_text, judgement_text
+from weave_npc.core.verdicts.futility import ONLY_HOST_PODS, Futility
 from weave_npc.core.verdicts.regions import spare_addresses
+from weave_npc.core.verdicts.resolvers import DNS_PORT
 from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
 from weave_npc.kernel.connections import Alike
 from weave_npc.policies.manifests import Manifests
@@ -54,8 +58,23 @@ class Preview:
     namespaces: set[str]
 
 
+class OnHost(NamedTuple):
+    """What runs in the network of nodes: pods, and the addresses of this node's DNS caches."""
+
+    pods: Sequence[Pod] = ()
+    caches: Sequence[Prefix] = ()
+
+
+_NOTHING = OnHost()
+
+
 async def preview(
-    world: World, manifests: Manifests, running: Iterable[Alike], *, delete: bool
+    world: World,
+    manifests: Manifests,
+    running: Iterable[Alike],
+    on_host: OnHost = _NOTHING,
+    *,
+    delete: bool,
 ) -> Preview:
     """Compares the world with one in which the policies are applied, or deleted.
 
@@ -84,11 +103,15 @@ async def preview(
         facts = namespaces, nodes, [*pods, *_planned(wanted, pods, nodes, pod_space.blocks)]
         made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
         worlds = made(before), made(policies.values())
-        notes.extend(
-            f"{policy.ref} selects no running pod"
-            for policy, _ in manifests.policies
-            if not delete and not any(worlds[1].members(policy.subject))
-        )
+        futility = Futility(facts[2], on_host.pods, namespaces)
+        for policy, _ in () if delete else manifests.policies:
+            texts = futility.texts(policy)
+            notes.extend(f"{policy.ref}: {each}" for each in texts)
+            if ONLY_HOST_PODS not in texts and not any(worlds[1].members(policy.subject)):
+                notes.append(f"{policy.ref} selects no running pod")
+        # Otherwise only a ClusterNetworkPolicy decides, and the other nodes' caches are unknown.
+        for cache in on_host.caches if world.strict_node_egress else ():
+            notes.extend(_losing(worlds, cache))
         outcome = compare(worlds, _STEPS, is_cancelled)
         # Only running connections have ends whose pods are unknown.
         for each in worlds:
@@ -149,6 +172,26 @@ def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) 
     if present is None:
         return f"{policy.ref}: new"
     return f"{policy.ref}: {'unchanged' if present == policy else 'changed'}"
+
+
+def _losing(worlds: Worlds, cache: Prefix) -> Iterator[str]:
+    """Names the pods that would lose a DNS cache. Conntrack has none of their queries."""
+
+    def loses(source: Prefix) -> bool:
+        flow = Flow(source, cache, Protocol.UDP, DNS_PORT)
+        return not decide(worlds[1], flow).allowed and decide(worlds[0], flow).allowed
+
+    ends = [
+        End(str(pod.key), {}, pod)
+        for pod in worlds[0].pods.values()
+        if any(loses(each) for each in pod.addresses if each.family is cache.family)
+    ]
+    if ends:
+        address = format_address(cache.family, cache.address)
+        yield (
+            f"{ends_text(ends)} would lose the DNS cache of their node at {address}: "
+            "allow UDP and TCP 53 to its addresses"
+        )
 
 
 def _lacks_lookup(worlds: Worlds, flow: Flow) -> bool:

@@ -18,12 +18,14 @@ from weave_nftables.monitor import Monitor
 from weave_npc.cluster.events import EventWriter
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
+from weave_npc.core.pods.watches import ALL
 from weave_npc.flows.drops import Drops
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.driver import PodDriver
+from weave_npc.policies.futile import FutilePolicies
 from weave_npc.policies.problem_events import tell_problems
 from weave_npc.policies.staged_reports import tell_staged
 from weave_npc.policies.unenforced import report_unenforced
@@ -87,13 +89,14 @@ class PolicyNode:
             self.cutter.request,
             self._start_names,
         )
+        self._futile = FutilePolicies(self.enforcement.world)
         self.pods = PodDriver(
             config,
             api,
             store,
             self.enforcement,
             self._plain_hosts,
-            self.writer.request,
+            self._take_change,
             rng,
         )
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
@@ -133,7 +136,10 @@ class PolicyNode:
             events = self._events
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
-            tasks.create_task(tell_problems(policies, world, events, self.name))
+            tasks.create_task(
+                tell_problems(policies, world, events, self.name, self._knows_all_pods)
+            )
+            tasks.create_task(self._futile.run(policies, self.pods.watches.host_pods))
             tasks.create_task(report_unenforced(self.api, policies))
             tasks.create_task(tell_staged(policies, self.drops, events, self.name))
 
@@ -182,8 +188,9 @@ class PolicyNode:
         self, documents: Iterable[Document], namespace: str, *, delete: bool
     ) -> Preview:
         """What policies from a file would change. Raises Invalid, Absent and NotReady."""
+        from weave_npc.domain_names.pod_resolvers import caches
         from weave_npc.policies.manifests import read_manifests
-        from weave_npc.policies.preview import preview
+        from weave_npc.policies.preview import OnHost, preview
         from weave_runtime.tasks.cancelling import in_thread
 
         self.require_policies()
@@ -191,11 +198,20 @@ class PolicyNode:
             manifests = await in_thread(lambda: read_manifests(documents, namespace))
             parts = self.cutter.involving(self.enforcement.local)
             running = [each async for part in parts for each in part]
-            return await preview(self.enforcement.world, manifests, running, delete=delete)
+            on_host = OnHost(list(self.pods.watches.host_pods()), caches())
+            return await preview(self.enforcement.world, manifests, running, on_host, delete=delete)
 
     async def retire(self, key: AttachmentKey) -> None:
         """Forgets an interface. An unknown one changes nothing."""
         await self.pods.delete(key)
+
+    def _take_change(self) -> None:
+        self.writer.request()
+        self._futile.request()
+
+    def _knows_all_pods(self) -> bool:
+        """The mesh has no pods with hostNetwork."""
+        return ALL in self.pods.directory.wanted
 
     def _take_values(self) -> None:
         self.cluster.policies.allow_staging(self.values.staging)
