@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import random
 from collections.abc import Callable
 
 from weave_npc.cluster.events import EventWriter, Notice
@@ -11,6 +13,8 @@ from weave_npc.core.teller import is_teller
 from weave_npc.policies.policies import Policies, Problem
 
 REASON = "WeavePolicyProblem"
+# Where any node may be the only one to know, all nodes together make about ten requests a second.
+LONGEST_WAIT_PER_NODE_S = 0.2
 
 
 async def tell_problems(
@@ -19,22 +23,40 @@ async def tell_problems(
     events: EventWriter,
     node: str,
     knows_all_pods: Callable[[], bool],
+    rng: random.Random,
 ) -> None:
     """Makes one Event for each change, until it is cancelled. Call it once all pods are known."""
     told: dict[PolicyRef, Problem] = {}
-    while True:
-        # Only nodes with pods certainly have an agent.
-        nodes = {pod.node for pod in world.pods.values()} | {node}
-        for ref, problem in policies.problems.items():
-            # If several nodes tell the same, the API server keeps one Event.
-            is_own = problem.is_futile and not knows_all_pods()
-            if told.get(ref) != problem and (is_own or is_teller(node, nodes, str(ref))):
-                text = "; ".join(problem.texts)
-                events.tell(
-                    Notice(
-                        problem.about, REASON, text, occasion=text, api_version=problem.api_version
-                    )
-                )
-        told = dict(policies.problems)
-        await policies.problems_changed.wait()
-        policies.problems_changed.clear()
+    later: dict[PolicyRef, None] = {}
+    has_later = asyncio.Event()
+
+    async def tell_slowly() -> None:
+        while await has_later.wait():
+            await asyncio.sleep(rng.uniform(0, len(world.nodes) * LONGEST_WAIT_PER_NODE_S))
+            del later[ref := next(iter(later))]
+            if not later:
+                has_later.clear()
+            if problem := policies.problems.get(ref):
+                events.tell(_notice(problem))
+
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(tell_slowly())
+        while True:
+            # Only nodes with pods certainly have an agent.
+            nodes = {pod.node for pod in world.pods.values()} | {node}
+            for ref, problem in policies.problems.items():
+                if told.get(ref) == problem:
+                    continue
+                if is_teller(node, nodes, str(ref)):
+                    events.tell(_notice(problem))
+                elif problem.is_futile and not knows_all_pods():
+                    later[ref] = None
+                    has_later.set()
+            told = dict(policies.problems)
+            await policies.problems_changed.wait()
+            policies.problems_changed.clear()
+
+
+def _notice(problem: Problem) -> Notice:
+    text = "; ".join(problem.texts)
+    return Notice(problem.about, REASON, text, occasion=text, api_version=problem.api_version)

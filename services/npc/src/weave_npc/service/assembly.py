@@ -105,6 +105,7 @@ class PolicyNode:
         parts = self.enforcement, self.cutter, self.writer, self._monitor
         self.recording = Recording(config, api, *parts, self._pod_ranges)
         self._config = config
+        self._rng = rng
         self._events = EventWriter(api, self.name)
         self.gaps = Gaps(self._events, self.name)
         self.writer.on_gap = self.gaps.add
@@ -136,8 +137,9 @@ class PolicyNode:
             events = self._events
             tasks.create_task(events.run())
             policies, world = self.cluster.policies, self.enforcement.world
+            knows_all = self._knows_all_pods
             tasks.create_task(
-                tell_problems(policies, world, events, self.name, self._knows_all_pods)
+                tell_problems(policies, world, events, self.name, knows_all, self._rng)
             )
             tasks.create_task(self._futile.run(policies, self.pods.watches.host_pods))
             tasks.create_task(report_unenforced(self.api, policies))
