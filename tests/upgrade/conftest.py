@@ -19,3 +19,5 @@ with contextlib.suppress(ReleaseError):
         collect_ignore += OF_7E9261B2
     if releases.is_early(releases.chosen()):
         collect_ignore += ["test_names_and_groups.py", "test_large_cluster.py"]
+    if not releases.chosen().startswith("c6929a22"):
+        collect_ignore += ["test_policy_own_node_upgrade.py"]
