@@ -20,6 +20,7 @@ from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts import staged_destinations
 from weave_npc.core.verdicts.observation import Amount, Observer, Seen, State
 from weave_npc.core.verdicts.staging import Staging, settle
+from weave_npc.domain_names import pod_resolvers
 from weave_npc.flows.drops import Drops
 from weave_npc.kernel.drop_log import Drop
 from weave_npc.policies.manifests import Document, read_manifests
@@ -398,3 +399,17 @@ async def test_allowed_connection_has_a_note_if_its_source_may_ask_no_resolver(r
     assert told.allowed
     assert ["ci/job may ask no resolver" in each.text for each in told.notes] == [True] * is_noted
     assert not any(each.stops for each in told.notes)
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+async def test_cache_on_the_node_counts_as_a_resolver_only_with_a_rule(monkeypatch, is_allowed):
+    monkeypatch.setattr(pod_resolvers, "caches", lambda: [Prefix.parse("169.254.20.10")])
+    scene = Scene()
+    scene.names = None
+    to_app = {"action": "Accept", "to": [{"namespaces": {"matchLabels": {"team": "ci"}}}]}
+    to_cache = {"action": "Accept", "to": [{"networks": ["169.254.20.10/32"]}]}
+    scene.apply(*[to_cache] * is_allowed, to_app | {"protocols": HTTPS}, deny())
+
+    told = await scene.explain("ci/other")
+
+    assert ["169.254.20.10" in each.advice for each in told.notes] == [True] * (not is_allowed)

@@ -102,11 +102,12 @@ async def dns_notes(node: PolicyNode, flow: Flow) -> list[pb.ExplainResponse.Not
         return []
     # The pod may have resolvers of its own, or ask a cache on its node.
     own = await _own_resolvers(node, [flow.source])
-    has_another = not dns_refusal(world, flow.source, own) if own else pod_resolvers.caches()
-    if has_another:
+    caches = [] if own else [e for e in pod_resolvers.caches() if e.family is flow.source.family]
+    if (own or caches) and not dns_refusal(world, flow.source, own or caches):
         return []
     text = f"{pod.key} may ask no resolver, so it cannot look up names: {refusal}"
-    return _messages([Note(text, "Allow UDP and TCP 53 to the DNS pods of the cluster")])
+    cached = "".join(f", and to the node's cache at {write_address(each)}" for each in caches)
+    return _messages([Note(text, f"Allow UDP and TCP 53 to the DNS pods of the cluster{cached}")])
 
 
 def _messages(notes: Iterable[Note]) -> list[pb.ExplainResponse.Note]:

@@ -66,7 +66,7 @@ class Reason(enum.Enum):
     RULE = "a rule matches"
     UNKNOWN_POD = "a Deny rule might match, and the pod at the other end is unknown"
     DEFAULT_DENY = "policies select the pod and no rule allows it"
-    OWN_NODE = "a pod and its own node always reach each other"
+    OWN_NODE = "a node always reaches its pods"
     SAME_POD = "a pod always reaches itself"
     NOT_SELECTED = "no policy decides"
 
