@@ -40,6 +40,18 @@ async def test_list_reads_smaller_pages_when_one_is_too_long(
     assert [item["metadata"]["name"] for item in items] == [f"n{number:02}" for number in range(20)]
 
 
+async def test_one_very_long_object_neither_stops_a_list_nor_slows_all_of_it(server, monkeypatch):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 50_000)
+    await server.put(f"{NODES}/a", {"spec": "x" * 60_000})
+    for number in range(500):
+        await server.put(f"{NODES}/n{number:03}", {})
+
+    items, _ = await server.client().list(NODES)
+
+    assert len(items) == 501
+    assert len(server.requests) < 20
+
+
 async def test_indexed_list_that_is_too_long_comes_in_pages(server, monkeypatch):
     monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
     for number in range(20):
@@ -53,7 +65,7 @@ async def test_indexed_list_that_is_too_long_comes_in_pages(server, monkeypatch)
 async def test_list_refuses_an_object_that_is_too_long(
     server: FakeApiServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 1000)
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 250)
     await server.put(f"{NODES}/a", {"metadata": {"annotations": {"of-a-tenant": "x" * 1000}}})
 
     with pytest.raises(ApiAway, match="too long"):
@@ -173,7 +185,7 @@ async def test_packed_pages_and_later_requests_share_one_connection(server, may_
 
 
 async def test_limit_holds_for_the_unpacked_answer(server, monkeypatch):
-    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 100_000)
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 25_000)
     await server.put(f"{NODES}/a", {"spec": "x" * 200_000})
 
     with pytest.raises(ApiAway, match="too long"):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import random
+import re
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -41,6 +42,10 @@ TIMEOUT_S = 10.0
 WATCH_S = 240
 # Lists are read in pages, because some Node objects have tens of kilobytes.
 MAX_OBJECT_BYTES = 8 << 20
+# An object that comes alone may be so many times as long. A tenant can fill etcd's 1.5 MiB with
+# parts that are six times as long in JSON.
+_ALONE = 4
+_ASKS_FOR_ONE = re.compile("[?&]limit=1(&|$)")
 PAGE_ITEMS = 250
 # Each page of a long list costs the server much, so later ones grow up to this size.
 MAX_PAGE_ITEMS = 1000
@@ -116,16 +121,22 @@ class ApiClient:
         items: list[T] = []
         most = MAX_PAGE_ITEMS
         query = FROM_CACHE if may_be_stale else {}
+
+        def read(text: bytes) -> tuple[Page[T], int]:
+            return decode(text), len(text)
+
         while True:
             limit = min(most, max(PAGE_ITEMS, len(items) // 10))
             try:
-                page = await self.get(with_query(path, query | {"limit": str(limit)}), decode)
+                page, size = await self.get(with_query(path, query | {"limit": str(limit)}), read)
             except ApiAway as error:
                 # A tenant can write objects of a megabyte.
                 if limit == 1 or not isinstance(error.__cause__, TooLong):
                     raise
                 most = max(1, limit // 4)
                 continue
+            if size < MAX_OBJECT_BYTES // 8:
+                most = min(MAX_PAGE_ITEMS, 4 * most)
             items += page.items
             if not page.following:
                 return items, page.version
@@ -186,7 +197,7 @@ class ApiClient:
                     async with asyncio.timeout(TIMEOUT_S):
                         check(response, await response.read_all(MAX_OBJECT_BYTES))
                 on_open()
-                lines = response.lines(MAX_OBJECT_BYTES)
+                lines = response.lines(_ALONE * MAX_OBJECT_BYTES)
                 while True:
                     async with asyncio.timeout_at(latest):
                         line = await anext(lines, b"")
@@ -221,7 +232,8 @@ class ApiClient:
                     asyncio.timeout(TIMEOUT_S),
                     self._exchange(method, path, body, kind) as response,
                 ):
-                    answer = await response.read_all(MAX_OBJECT_BYTES)
+                    times = _ALONE if _ASKS_FOR_ONE.search(path) else 1
+                    answer = await response.read_all(times * MAX_OBJECT_BYTES)
                 # After another status, a write may have happened.
                 may_repeat = method == "GET" or response.status == 429
                 if not (self._note_retry_after(path, response) and may_repeat and retries):
