@@ -27,6 +27,12 @@ def blocks(size, _rng):
     return [_ingress(_rule(_addresses(size), [{"port": PORT}]))]
 
 
+def long_lists(size, _rng):
+    """Policies of 0.7 MiB, whose peers do not exist."""
+    wanted = {"key": "app", "operator": "In", "values": [f"{n:060}" for n in range(11_000)]}
+    return [_ingress(_rule([{"podSelector": {"matchExpressions": [wanted]}}], None))] * size
+
+
 def peers_with_ranges(size, _rng):
     return [_ingress(_rule(_addresses(size), _ranges(size)))]
 

@@ -71,7 +71,8 @@ def published_pods(member: Member, clients: int = 0, version: int = 1) -> bytes:
         remote_pod(member, n, "client" if n < clients else "other") for n in range(PODS_PER_NODE)
     ]
     text = json.dumps({"metadata": {"resourceVersion": "1"}, "items": items}).encode()
-    return pod_documents.write(Head(member.node, version), objects.pods().page(text).items)[0]
+    pods = [each.pod for each in objects.pods().page(text).items]
+    return pod_documents.write(Head(member.node, version), pods)[0]
 
 
 def of_members(members: Iterable[Member]) -> Iterator[Object]:

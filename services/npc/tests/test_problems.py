@@ -17,3 +17,13 @@ def test_each_field_with_a_fault_gives_one_entry() -> None:
     assert waits.severity is Severity.WAITING
     assert stale.cause.startswith("policies are stale since")
     assert policy.cause == "NetworkPolicy shop/db: ingress rule 1: x"
+
+
+def test_only_a_missing_kernel_option_is_answered_with_another_kernel() -> None:
+    reasons = "network policies need a kernel with limits", "[Errno 12] Cannot allocate memory"
+
+    found = [
+        each.remedy for reason in reasons for each in problems(GetStatusResponse(reason=reason))
+    ]
+
+    assert ["Use a kernel" in each for each in found] == [True, False]

@@ -32,14 +32,14 @@ def plain(spec: dict[str, Any], namespace: str = "shop") -> tuple[str, ...]:
     raw = {"metadata": {"namespace": namespace, "name": "p"}, "spec": spec}
     parsed = parse_network_policy(raw)
     assert not parsed.problems
-    return Futility(PODS, ON_HOSTS, NAMESPACES).texts(parsed.policy)
+    return Futility(PODS, ON_HOSTS, NAMESPACES, [parsed.policy]).texts(parsed.policy)
 
 
 def admin(subject: dict[str, Any], **rules: Any) -> tuple[str, ...]:
     spec = {"tier": "Admin", "priority": 1, "subject": subject, **rules}
     parsed = parse_cluster_policy({"metadata": {"name": "p"}, "spec": spec})
     assert not parsed.problems
-    return Futility(PODS, ON_HOSTS, NAMESPACES).texts(parsed.policy)
+    return Futility(PODS, ON_HOSTS, NAMESPACES, [parsed.policy]).texts(parsed.policy)
 
 
 def test_policy_for_only_host_pods_cannot_work() -> None:
@@ -129,12 +129,14 @@ def test_work_is_no_product_of_pods_and_policies(monkeypatch: pytest.MonkeyPatch
     count, asked, matches = 1000, [], Selector.matches
     monkeypatch.setattr(Selector, "matches", lambda *both: asked.append(1) or matches(*both))
     pods = [Pod(PodKey("shop", f"p{n}"), {"app": f"a{n}"}, ports=HTTP) for n in range(count)]
-    futility = Futility(pods, ON_HOSTS, NAMESPACES)
-
+    policies = []
     for number in range(count):
         rule = {"from": [labelled(app=f"a{number + 1}")], "ports": [{"port": "http"}]}
         spec = labelled(app=f"a{number}") | {"ingress": [rule]}
         raw = {"metadata": {"namespace": "shop", "name": "p"}, "spec": spec}
-        assert futility.texts(parse_network_policy(raw).policy) == ()
+        policies.append(parse_network_policy(raw).policy)
 
+    futility = Futility(pods, ON_HOSTS, NAMESPACES, policies)
+
+    assert not any(map(futility.texts, policies))
     assert len(asked) <= 5 * count

@@ -27,7 +27,7 @@ def test_pod_with_very_many_labels_takes_less_than_twice_their_text():
     page, codec = json.dumps({"metadata": {}, "items": [item]}).encode(), objects.pods()
 
     tracemalloc.start()
-    [pod] = codec.page(page.replace(b"key-4999", b"other")).items
+    [(pod, _)] = codec.page(page.replace(b"key-4999", b"other")).items
     # That also frees the tuples that Python keeps for later use.
     gc.collect()
     size, _ = tracemalloc.get_traced_memory()

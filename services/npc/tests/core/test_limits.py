@@ -17,7 +17,7 @@ from weave_npc.core.verdicts.verdict import decide
 
 
 def weight(name, size, namespace="t", created=""):
-    return Weight(size, created, PolicyRef("NetworkPolicy", namespace, name))
+    return Weight.of(PolicyRef("NetworkPolicy", namespace, name), size, (created, 0))
 
 
 @pytest.mark.parametrize("seed", range(3))

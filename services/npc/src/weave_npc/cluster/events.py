@@ -28,6 +28,8 @@ _OF_CLUSTER = "default"
 _CONFLICT = 409
 _MESSAGE_CHARACTERS = 1000
 _WAITING = 1000
+# The Events of one tenant delay those of others by ten seconds at most.
+_WAITING_OF_A_NAMESPACE = 50
 # A policy that changes in a loop must not fill the API server with Events.
 _PAUSE_S = 0.2
 _RETRY_S = 10.0
@@ -58,6 +60,10 @@ class EventWriter:
 
     def tell(self, notice: Notice) -> None:
         """Takes a notice. Never blocks. If there are too many, the oldest are dropped."""
+        namespace = notice.about.ref.namespace
+        own = [each for each in self._waiting if each.about.ref.namespace == namespace]
+        if namespace and len(own) >= _WAITING_OF_A_NAMESPACE:
+            self._waiting.remove(own[0])
         self._waiting.append(notice)
         self._some.set()
 

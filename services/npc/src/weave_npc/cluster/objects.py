@@ -21,11 +21,8 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Parsed, PolicyRef
 from weave_npc.core.sharing import shared, shared_labels
-from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_runtime.network.http_client import HttpError
 from weave_runtime.rpc.messages import read_address
 
@@ -54,6 +51,13 @@ class FoundPolicy(NamedTuple):
     parsed: Parsed
     about: PolicyObject
     stage: str
+
+
+class SeenPod(NamedTuple):
+    """A pod, and whether it has the network of its host."""
+
+    pod: Pod
+    is_on_host: bool
 
 
 class _Annotations(msgspec.Struct):
@@ -87,6 +91,7 @@ class _Container(msgspec.Struct, rename="camel"):
 class _PodSpec(msgspec.Struct, rename="camel"):
     containers: list[_Container]
     node_name: str = ""
+    host_network: bool = False
     init_containers: list[_Container] | None = None
 
 
@@ -186,20 +191,20 @@ class ObjectCodec(Generic[R, T]):
             if event.type == "BOOKMARK":
                 version = self._versioned.decode(event.item).metadata.resource_version
                 return WatchEvent(event.type, version, None)  # type: ignore[arg-type]
-            raw = self._item.decode(event.item)
-            return WatchEvent(event.type, _version_of(raw), self._convert(raw))
+            raw: Any = self._item.decode(event.item)
+            return WatchEvent(event.type, raw.metadata.resource_version, self._convert(raw))
         except (msgspec.DecodeError, ValueError, KeyError) as error:
             raise HttpError(f"an event cannot be read: {error}") from error
 
 
-def pods(*, are_remote: bool = False) -> ObjectCodec[Any, Pod]:
+def pods(*, are_remote: bool = False) -> ObjectCodec[Any, SeenPod]:
     """Reads pods; those with equal labels or ports share them."""
     read_labels = msgspec.json.Decoder(dict[str, str] | None).decode
 
-    def convert(raw: _Pod) -> Pod:
+    def convert(raw: _Pod) -> SeenPod:
         metadata, labels = raw.metadata, read_labels(raw.metadata.labels) or {}
         node = sys.intern(raw.spec.node_name)
-        return Pod(
+        pod = Pod(
             PodKey(sys.intern(metadata.namespace), metadata.name, node if are_remote else ""),
             shared_labels(tuple(sorted(labels.items()))),
             tuple(hosts(each.ip for each in raw.status.addresses or ())),
@@ -207,6 +212,7 @@ def pods(*, are_remote: bool = False) -> ObjectCodec[Any, Pod]:
             node,
             (metadata.annotations and metadata.annotations.mirror) or metadata.uid,
         )
+        return SeenPod(pod, raw.spec.host_network)
 
     return ObjectCodec(_Pod, convert)
 
@@ -243,18 +249,6 @@ def any_objects() -> ObjectCodec[Any, Metadata]:
     return ObjectCodec(_Versioned, lambda raw: raw.metadata)
 
 
-def network_policies() -> ObjectCodec[Any, FoundPolicy]:
-    """Reads NetworkPolicies."""
-    return ObjectCodec(dict[str, Any], lambda raw: _found_policy(raw, parse_network_policy))
-
-
-def cluster_policies(api_version: str = "") -> ObjectCodec[Any, FoundPolicy]:
-    """Reads ClusterNetworkPolicies."""
-    return ObjectCodec(
-        dict[str, Any], lambda raw: _found_policy(raw, parse_cluster_policy, api_version)
-    )
-
-
 def hosts(texts: Iterable[str]) -> Iterator[Prefix]:
     """Ignores what is not an address. The API server does not check all of them, and one wrong text
     must not hide the other objects."""
@@ -268,23 +262,6 @@ def _publisher(metadata: Metadata) -> PeerName | None:
         if metadata.annotations and metadata.annotations.publisher:
             return PeerName.parse(metadata.annotations.publisher)
     return None
-
-
-def _version_of(raw: Any) -> str:
-    """The resource version of a decoded object."""
-    if isinstance(raw, dict):
-        return str(raw["metadata"]["resourceVersion"])
-    return str(raw.metadata.resource_version)
-
-
-def _found_policy(
-    raw: dict[str, Any], parse: Callable[[dict[str, Any]], Parsed], api_version: str = ""
-) -> FoundPolicy:
-    parsed, metadata = parse(raw), raw["metadata"]
-    about = PolicyObject(
-        parsed.policy.ref, metadata.get("uid") or "", metadata.get("generation") or 0, api_version
-    )
-    return FoundPolicy(parsed, about, (metadata.get("annotations") or {}).get(ANNOTATION, ""))
 
 
 def _named_ports(spec: _PodSpec) -> Iterable[NamedPort]:

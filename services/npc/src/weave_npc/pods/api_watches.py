@@ -8,11 +8,8 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable, Iterator
-from typing import NamedTuple
 
-import msgspec
-
-from weave_kubernetes.api import ApiClient, Page, WatchEvent, with_query
+from weave_kubernetes.api import ApiClient, WatchEvent, with_query
 from weave_kubernetes.freshness import CheckedFollower
 from weave_npc.cluster import objects
 from weave_npc.core.facts import Pod, PodKey
@@ -26,39 +23,6 @@ _RUNNING = "status.phase!=Succeeded,status.phase!=Failed"
 WATCH_S = 32
 # If the network is broken, no refusal arrives. cni-shim gives the whole admission 10 s.
 FETCH_S = 3.0
-
-
-class _Seen(NamedTuple):
-    pod: Pod
-    is_on_host: bool
-
-
-class _Spec(msgspec.Struct, rename="camel"):
-    host_network: bool = False
-
-
-class _Network(msgspec.Struct):
-    metadata: objects.Metadata
-    spec: _Spec
-
-
-class _Codec:
-    """Reads pods, each with its kind of network."""
-
-    def __init__(self, *, are_remote: bool) -> None:
-        self._pods = objects.pods(are_remote=are_remote)
-        self._networks = objects.ObjectCodec(_Network, lambda raw: raw.spec.host_network)
-
-    def page(self, text: bytes) -> Page[_Seen]:
-        page = self._pods.page(text)
-        seen = list(map(_Seen, page.items, self._networks.page(text).items))
-        return Page(seen, page.following, page.version)
-
-    def event(self, line: bytes) -> WatchEvent[_Seen]:
-        event = self._pods.event(line)
-        # Most events need no second reading.
-        is_on_host = b'"hostNetwork"' in line and self._networks.event(line).item
-        return WatchEvent(event.kind, event.version, _Seen(event.item, is_on_host))
 
 
 class ApiWatches:
@@ -77,7 +41,7 @@ class ApiWatches:
         self._rng = rng
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._watches: dict[str, _Watch] = {}
-        self.followers: dict[str, CheckedFollower[_Seen]] = {}
+        self.followers: dict[str, CheckedFollower[objects.SeenPod]] = {}
 
     def host_pods(self) -> Iterator[Pod]:
         """The pods with hostNetwork of the nodes that are watched, which include this one."""
@@ -90,7 +54,7 @@ class ApiWatches:
             watch = self._watches[scope] = _Watch(scope, self._directory, self._on_event)
             path = with_query(PODS, {"fieldSelector": _selector(scope)})
             is_own = scope == self._directory.node
-            codec, lasts_s = _Codec(are_remote=not is_own), WATCH_S if is_own else 0
+            codec, lasts_s = objects.pods(are_remote=not is_own), WATCH_S if is_own else 0
             self.followers[scope] = watch.follower = CheckedFollower(
                 self._api, path, codec, watch, self._rng, after=wanted[scope], lasts_s=lasts_s
             )
@@ -110,14 +74,14 @@ class ApiWatches:
                 found, version = await self._api.pages(path, objects.pods().page)
         except TimeoutError as error:
             raise self._api.away(error) from error
-        for pod in found:
+        for pod, _ in found:
             self._directory.fetched(pod, int(version))
 
 
 class _Watch:
     """The listener of one scope."""
 
-    follower: CheckedFollower[_Seen]
+    follower: CheckedFollower[objects.SeenPod]
 
     def __init__(self, scope: str, directory: PodDirectory, on_event: Callable[[], None]) -> None:
         self._scope = scope
@@ -125,13 +89,13 @@ class _Watch:
         self._on_event = on_event
         self.host_pods: dict[PodKey, Pod] = {}
 
-    def listed(self, items: list[_Seen]) -> None:
+    def listed(self, items: list[objects.SeenPod]) -> None:
         self.host_pods = {pod.key: pod for pod, is_on_host in items if is_on_host}
         pods = [pod for pod, is_on_host in items if not is_on_host]
         self._directory.listed(self._scope, pods, self.follower.version)
         self._on_event()
 
-    def changed(self, event: WatchEvent[_Seen]) -> None:
+    def changed(self, event: WatchEvent[objects.SeenPod]) -> None:
         (pod, is_on_host), is_deleted = event.item, event.kind == "DELETED"
         if not is_on_host:
             self._directory.changed(self._scope, pod, int(event.version), is_deleted=is_deleted)

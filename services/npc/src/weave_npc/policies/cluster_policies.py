@@ -17,8 +17,7 @@ from weave_kubernetes.api import ApiClient, Object, WatchEvent, with_query
 from weave_kubernetes.follower import Listener
 from weave_kubernetes.freshness import CheckedFollower, Lapse
 from weave_kubernetes.mirror import Mirror
-from weave_npc.cluster import objects
-from weave_npc.cluster.objects import FoundPolicy
+from weave_npc.cluster.policy_objects import PackedPolicy, cluster_policies
 from weave_npc.core.policies.cluster_policy import API_VERSIONS, GROUP, KIND
 from weave_runtime.tasks.backoff import Backoff
 from weave_runtime.tasks.cancelling import cancel_until_done
@@ -53,7 +52,7 @@ class ClusterPolicies:
     def __init__(
         self,
         api: ApiClient,
-        listener: Listener[FoundPolicy],
+        listener: Listener[PackedPolicy],
         nodes: Callable[[], int],
         rng: random.Random,
     ) -> None:
@@ -64,7 +63,7 @@ class ClusterPolicies:
         # None: npc could not read it.
         self._definition: _Definition | None = None
         self._changed = asyncio.Event()
-        self._follower: CheckedFollower[FoundPolicy] | None = None
+        self._follower: CheckedFollower[PackedPolicy] | None = None
         self._following = Retried(f"follow {KIND}")
         # The listener has this many policies. None: it has had no list.
         self._count: int | None = None
@@ -86,13 +85,13 @@ class ClusterPolicies:
                 await self._changed.wait()
                 await cancel_until_done(following)
 
-    def listed(self, items: list[FoundPolicy]) -> None:
+    def listed(self, items: list[PackedPolicy]) -> None:
         """See `Listener`."""
         self._count, self._unserved_since = len(items), None
         self._following.succeeded()
         self._listener.listed(items)
 
-    def changed(self, event: WatchEvent[FoundPolicy]) -> None:
+    def changed(self, event: WatchEvent[PackedPolicy]) -> None:
         """See `Listener`."""
         self._count = (self._count or 0) + {"ADDED": 1, "DELETED": -1}.get(event.kind, 0)
         self._listener.changed(event)
@@ -122,7 +121,7 @@ class ClusterPolicies:
         backoff = Backoff(longest_s=float("inf"))
         while True:
             for version in served[:1] or API_VERSIONS:
-                path, codec = f"/apis/{version}/{RESOURCE}", objects.cluster_policies(version)
+                path, codec = f"/apis/{version}/{RESOURCE}", cluster_policies(version)
                 self._follower = CheckedFollower(self._api, path, codec, self, self._rng)
                 await self._follower.run(until=(HTTPStatus.NOT_FOUND,))
             if not self._has_none(definition):

@@ -56,7 +56,7 @@ class FutilePolicies:
         listed = list(world.policies.values())
 
         def work(is_cancelled: Callable[[], bool]) -> tuple[_Found, float]:
-            start_s, futility = time.thread_time(), Futility(*facts)
+            start_s, futility = time.thread_time(), Futility(*facts, listed)
             wanted = takewhile(lambda _: not is_cancelled(), listed)
             found = {each.ref: texts for each in wanted if (texts := futility.texts(each))}
             return found, time.thread_time() - start_s

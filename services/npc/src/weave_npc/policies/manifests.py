@@ -17,8 +17,9 @@ from weave_model.errors import Invalid
 from weave_npc.core.facts import Labels, Pod
 from weave_npc.core.policies import cluster_policy, network_policy
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
+from weave_npc.core.policies.limits import POLICY_BYTES, TOO_LARGE
 from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Parsed
+from weave_npc.core.policies.policy import Parsed, refused
 from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.policies.schemas import ClusterNetworkPolicy, NetworkPolicy
 from weave_npc.policies.templates import planned_pod
@@ -143,6 +144,8 @@ def _policy(place: str, raw: Mapping[str, Any], namespace: str) -> Parsed:
         parsed = parse_network_policy({**raw, "metadata": metadata})
     else:
         parsed = parse_cluster_policy(raw)
+    if len(msgspec.json.encode(raw.get("spec"))) > POLICY_BYTES:
+        parsed = refused(parsed.policy, TOO_LARGE)
     if ANNOTATION not in (raw["metadata"].get("annotations") or {}):
         return parsed
     note = f"the annotation {ANNOTATION} is left out: the result shows the policy as enforced"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -11,6 +12,9 @@ from weave_npc.cluster.objects import FoundPolicy, PolicyObject
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.core.verdicts.staging import Staging, settle
+
+# Otherwise one tenant could make the status too large to send.
+LISTED_OF_A_NAMESPACE, _TEXTS_OF_A_POLICY = 20, 10
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +28,8 @@ class Problem(NamedTuple):
     api_version: str = ""
     # It depends on pods, of which other nodes may not know.
     is_futile: bool = False
+    # This node has refused the policy. Other nodes may enforce it.
+    is_of_node: bool = False
 
 
 class Policies:
@@ -42,6 +48,16 @@ class Policies:
         # Each policy with the problems of its object alone.
         self._written: dict[PolicyRef, Problem] = {}
         self._futile: dict[PolicyRef, tuple[str, ...]] = {}
+        enforcement.refusals.on_change = self._report
+
+    def listed_problems(self) -> tuple[dict[PolicyRef, Problem], Counter[str]]:
+        """Returns the newest problems of each namespace, and how many more each has."""
+        listed, counts = {}, Counter[str]()
+        for ref, problem in reversed(self.problems.items()):
+            counts[ref.namespace] += 1
+            if counts[ref.namespace] <= LISTED_OF_A_NAMESPACE:
+                listed[ref] = problem
+        return listed, counts - Counter(dict.fromkeys(counts, LISTED_OF_A_NAMESPACE))
 
     def allow_staging(self, staging: Staging) -> None:
         """Takes a new value of the option."""
@@ -60,8 +76,9 @@ class Policies:
         if ref in self._written and self._written[ref].about != found.about:
             # The Event would name the new generation with the findings about the old one.
             self._futile.pop(ref, None)
+        if (more := len(texts) - _TEXTS_OF_A_POLICY) > 0:
+            texts = (*texts[:_TEXTS_OF_A_POLICY], f"and {more} more")
         self._written[ref] = Problem(found.about, texts)
-        self._report(ref)
         self.staged.pop(ref, None)
         if policy.is_staged:
             self.staged[ref] = found.about
@@ -69,6 +86,7 @@ class Policies:
         if policy.names:
             self.naming[ref] = found.about
         self._enforcement.put_policy(policy)
+        self._report(ref)
 
     def put_futile(self, found: Mapping[PolicyRef, tuple[str, ...]]) -> None:
         """Takes all policies with parts that cannot work."""
@@ -99,9 +117,13 @@ class Policies:
         self._enforcement.remove_policy(ref)
 
     def _report(self, ref: PolicyRef) -> None:
-        known, written = self.problems.pop(ref, None), self._written[ref]
-        if texts := (*written.texts, *self._futile.get(ref, ())):
-            self.problems[ref] = Problem(written.about, texts, is_futile=ref in self._futile)
+        if (written := self._written.get(ref)) is None:
+            return
+        known, refusal = self.problems.pop(ref, None), self._enforcement.refusals.problem(ref)
+        if texts := (*filter(None, [refusal]), *written.texts, *self._futile.get(ref, ())):
+            self.problems[ref] = Problem(
+                written.about, texts, is_futile=ref in self._futile, is_of_node=bool(refusal)
+            )
             if known is None or known.texts != texts:
                 log.warning("%s is not enforced as written: %s", ref, "; ".join(texts))
         if known or texts:

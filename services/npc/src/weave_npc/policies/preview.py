@@ -103,7 +103,7 @@ async def preview(
         facts = namespaces, nodes, [*pods, *_planned(wanted, pods, nodes, pod_space.blocks)]
         made = partial(World.of, *facts, strict_node_egress=world.strict_node_egress)
         worlds = made(before), made(policies.values())
-        futility = Futility(facts[2], on_host.pods, namespaces)
+        futility = Futility(facts[2], on_host.pods, namespaces, (p for p, _ in manifests.policies))
         for policy, _ in () if delete else manifests.policies:
             texts = futility.texts(policy)
             notes.extend(f"{policy.ref}: {each}" for each in texts)

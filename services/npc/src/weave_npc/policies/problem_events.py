@@ -44,15 +44,16 @@ async def tell_problems(
         while True:
             # Only nodes with pods certainly have an agent.
             nodes = {pod.node for pod in world.pods.values()} | {node}
-            for ref, problem in policies.problems.items():
+            listed, _ = policies.listed_problems()
+            for ref, problem in listed.items():
                 if told.get(ref) == problem:
                     continue
                 if is_teller(node, nodes, str(ref)):
                     events.tell(_notice(problem))
-                elif problem.is_futile and not knows_all_pods():
+                elif problem.is_of_node or (problem.is_futile and not knows_all_pods()):
                     later[ref] = None
                     has_later.set()
-            told = dict(policies.problems)
+            told = listed
             await policies.problems_changed.wait()
             policies.problems_changed.clear()
 

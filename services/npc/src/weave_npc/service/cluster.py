@@ -12,12 +12,13 @@ from typing import Any, Generic, TypeVar
 from weave_kubernetes.api import ApiClient, WatchEvent
 from weave_kubernetes.follower import Codec
 from weave_kubernetes.freshness import CheckedFollower, Lapse
-from weave_npc.cluster import objects
+from weave_npc.cluster import objects, policy_objects
 from weave_npc.cluster.node_addresses import NodeAddresses
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.pods.driver import PodDriver
 from weave_npc.policies.cluster_policies import RESOURCE, ClusterPolicies
+from weave_npc.policies.intake import Intake
 from weave_npc.policies.policies import Policies
 
 T = TypeVar("T")
@@ -82,7 +83,8 @@ class Cluster:
         rng: random.Random,
         config: Config,
     ) -> None:
-        self.policies = policies = Policies(enforcement, config.staging)
+        self.policies = Policies(enforcement, config.staging)
+        self._intake = intake = Intake(self.policies)
         self.nodes = NodeAddresses(config, enforcement, pods.changed, pods.directory.follow_node)
         self._pods = pods
         self._synced = asyncio.Event()
@@ -93,9 +95,9 @@ class Cluster:
             NODES: Kind(name, nodes.put, nodes.remove, tell),
         }
         for path in NETWORK_POLICIES, RESOURCE:
-            self._kinds[path] = Kind(attrgetter("about.ref"), policies.put, policies.remove, tell)
+            self._kinds[path] = Kind(attrgetter("about.ref"), intake.put, intake.remove, tell)
         codecs: dict[str, Codec[Any]] = {NAMESPACES: objects.namespaces(), NODES: objects.nodes()}
-        codecs[NETWORK_POLICIES] = objects.network_policies()
+        codecs[NETWORK_POLICIES] = policy_objects.network_policies()
         self._followers: list[CheckedFollower[Any] | ClusterPolicies] = [
             *(CheckedFollower(api, path, codecs[path], self._kinds[path], rng) for path in codecs),
             ClusterPolicies(api, self._kinds[RESOURCE], lambda: len(enforcement.world.nodes), rng),
@@ -124,6 +126,7 @@ class Cluster:
         return oldest if oldest and time.time() - oldest.since_unix_s >= STALE_AFTER_S else None
 
     def _tell(self) -> None:
+        self._intake.settle()
         if self._kinds[NODES].is_listed:
             self.has_nodes.set()
         if not self.missing():

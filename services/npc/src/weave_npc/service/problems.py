@@ -6,10 +6,14 @@ from collections.abc import Iterator
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave_model.problem import Problem, Severity
+from weave_npc.core.policies.policy import REFUSED
 from weave_runtime.problems.problem_list import WAIT, failing, set_aside
 
 SERVICE = "npc"
 _REACH = "See that this node reaches the API server, and that the agent's role is that of the chart"
+_KERNEL = "Use a kernel with the options for policies, or set networkPolicy.enabled=false"
+_LOG = "See the logs of npc and of the kernel, and whether the node lacks memory"
+_SMALLER = "Make that policy smaller, or delete other policies of its namespace"
 
 
 def problems(status: pb.GetStatusResponse) -> Iterator[Problem]:
@@ -18,7 +22,7 @@ def problems(status: pb.GetStatusResponse) -> Iterator[Problem]:
         remedy = _REACH if "API server" in status.reason else WAIT
         yield Problem(SERVICE, "waiting", Severity.WAITING, status.reason, remedy)
     elif status.reason:
-        remedy = "Use a kernel with the options for policies, or set networkPolicy.enabled=false"
+        remedy = _KERNEL if "need a kernel" in status.reason else _LOG
         yield Problem(SERVICE, "policies-not-loaded", Severity.ERROR, status.reason, remedy)
     if status.HasField("stale"):
         cause = f"policies are stale since {status.stale.since}: {status.stale.reason}"
@@ -29,6 +33,7 @@ def problems(status: pb.GetStatusResponse) -> Iterator[Problem]:
             remedy = "Check the chart value nameServers, and the limits for domain names"
             yield Problem(SERVICE, "domain-names", Severity.WARNING, cause, remedy)
         else:
-            yield Problem(SERVICE, "policy", Severity.WARNING, cause, "Correct that policy")
+            remedy = _SMALLER if REFUSED in cause else "Correct that policy"
+            yield Problem(SERVICE, "policy", Severity.WARNING, cause, remedy)
     yield from failing(SERVICE, status.failing_work)
     yield from set_aside(SERVICE, status.unreadable_records)

@@ -55,7 +55,7 @@ class NpcService(NpcServicer):
         node = self._node
         reason = node.not_ready()
         policies = node.enforcement.world.policies
-        faulty = sorted(node.cluster.policies.problems.items())
+        faulty, more = node.cluster.policies.listed_problems()
         source, source_reason = node.pods.source
         status = pb.GetStatusResponse(
             ready=not reason,
@@ -64,7 +64,7 @@ class NpcService(NpcServicer):
             attachments=len(node.pods.directory.own.interfaces.all),
             problems=[
                 pb.GetStatusResponse.Problem(policy=str(ref), texts=problem.texts)
-                for ref, problem in faulty
+                for ref, problem in sorted(faulty.items())
             ],
             repairs=node.writer.keeper.repairs,
             staged_policies=len(node.cluster.policies.staged),
@@ -75,6 +75,9 @@ class NpcService(NpcServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
+        for namespace, count in sorted(more.items()):
+            where = f"namespace {namespace}" if namespace else "the cluster"
+            status.problems.add(policy=where, texts=[f"{count} more policies have problems"])
         if node.names is not None and node.names.is_active:
             from weave_npc.domain_names.status import add_status
 

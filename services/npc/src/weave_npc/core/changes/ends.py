@@ -12,9 +12,10 @@ from operator import or_
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
+from weave_npc.core.cluster.groups import PodMasks
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import NamedPort, Pod, PodKey
-from weave_npc.core.policies.policy import Names, Networks, Nodes, Peer, PodGroup
+from weave_npc.core.policies.policy import Names, Networks, Nodes, Peer, PodGroup, pod_groups
 from weave_npc.core.verdicts.regions import blocks_text, free_address, regions
 
 # RFC 5737 and RFC 3849: no host has these.
@@ -52,7 +53,7 @@ class Ends:
     """All ends of a cluster, as far as some address blocks tell them apart."""
 
     def __init__(self, worlds: Sequence[World]) -> None:
-        """`worlds` have the same pods and nodes; a group must be in use in one of them."""
+        """`worlds` have the same pods and nodes. Each group must be in one of their policies."""
         self._worlds = worlds
         self._known: dict[Hashable, int] = {}
         self.listed: list[End] = []
@@ -66,6 +67,9 @@ class Ends:
                 self._on_node[pod.node] |= bit
                 self.listed.append(End(str(pod.key), _by_family(pod.addresses), pod))
         self.pods = (1 << len(self.listed)) - 1
+        groups = [g for world in worlds for p in world.policies.values() for g in pod_groups(p)]
+        pods = [end.pod for end in self.listed if end.pod]
+        self._masks = PodMasks(pods, worlds[0].namespaces, groups)
         for node in worlds[0].nodes.values():
             if node.addresses:
                 self._on_node[node.name] |= 1 << len(self.listed)
@@ -120,8 +124,7 @@ class Ends:
     def _matching(self, peer: Peer, family: Family, *, is_source: bool) -> int:
         match peer:
             case PodGroup():
-                members = {key for world in self._worlds for key in world.members(peer)}
-                return sum(self._bits[key] for key in members if key in self._bits)
+                return self._masks.of([peer])
             case Networks():
                 return _where(
                     family in end.addresses

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import replace
+from functools import reduce
+from operator import or_
 from typing import NamedTuple
 
 from weave_model.prefix import Family
@@ -89,10 +91,9 @@ class Answers:
     def _told_apart(self, side: Side, family: Family, span: Span) -> Iterator[int]:
         """The far ends that meet a condition of the side's rules, condition by condition."""
         for rule in rules((each.about(span) for each in self._indexes(side)), side.direction):
-            for peer in rule.peers or ():
-                yield self._ends.matching(
-                    peer, family, is_source=side.direction is Direction.INGRESS
-                )
+            is_source = side.direction is Direction.INGRESS
+            masks = (self._ends.matching(e, family, is_source=is_source) for e in rule.peers or ())
+            yield reduce(or_, masks, 0)
             for port in rule.ports or ():
                 # For ingress, the side's own pods define a named port.
                 if (

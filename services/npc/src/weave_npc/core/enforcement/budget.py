@@ -15,7 +15,8 @@ from weave_npc.core.enforcement.members import sizes
 from weave_npc.core.enforcement.rules import sets_of
 from weave_npc.core.enforcement.selection import Selection
 from weave_npc.core.enforcement.sets import NamedSet
-from weave_npc.core.policies.policy import Direction, Policy, PolicyRef
+from weave_npc.core.policies.limits import bulk
+from weave_npc.core.policies.policy import Age, Direction, Policy, PolicyRef
 
 # At the start of each pod, Linux 6.1 checks the rules of each pod of the node again.
 RULES = 50_000
@@ -50,7 +51,7 @@ def has_many_jumps(compiler: Compiler, pods: Selection) -> bool:
 def exceeding(
     world: World, compiler: Compiler, pods: Selection, written: Callable[[Policy], Policy]
 ) -> dict[PolicyRef, str]:
-    """Returns the policies that do not fit, each with the reason. The cheapest get room first.
+    """Returns the policies that do not fit, each with the reason. See `bulk` for the order.
 
     `pods` are the local ones of a namespace. `written` undoes the refusal of a policy.
     """
@@ -74,21 +75,20 @@ def exceeding(
     most = limit(world)
     if not _excess(_sum(costs.values()), most):
         return {}
-    return _largest({ref: {each: costs[each] for each in own} for ref, own in parts.items()}, most)
 
-
-def _largest(policies: dict[PolicyRef, dict[Hashable, Cost]], most: Cost) -> dict[PolicyRef, str]:
-    def share(ref: PolicyRef) -> tuple[float, PolicyRef]:
-        return max(a / b for a, b in zip(_sum(policies[ref].values()), most, strict=True)), ref
+    def rank(ref: PolicyRef) -> tuple[float, Age, PolicyRef]:
+        own = _sum(costs[each] for each in parts[ref])
+        share = max(a / b for a, b in zip(own, most, strict=True))
+        return bulk(share), world.policies[ref].age, ref
 
     spent, paid, refused = Cost(), set[Hashable](), {}
-    for ref in sorted(policies, key=share):
-        total = _sum([spent, *(cost for part, cost in policies[ref].items() if part not in paid)])
+    for ref in sorted(parts, key=rank):
+        total = _sum([spent, *(costs[each] for each in parts[ref] - paid)])
         if excess := _excess(total, most):
             refused[ref] = f"the policies of its namespace need too many {excess} on a node"
         else:
             spent = total
-            paid.update(policies[ref])
+            paid |= parts[ref]
     return refused
 
 

@@ -8,15 +8,16 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import defaultdict
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
-from weave_npc.core.policies.policy import PolicyRef
+from weave_npc.core.policies.policy import Age, PolicyRef
 
 # Of the spec as JSON. One policy can have 50,000 ipBlocks or 15,000 selectors.
 POLICY_BYTES = 2 << 20
 # A rule can be as short as `{}`.
 POLICY_RULES = 10_000
 NAMESPACE_BYTES, NAMESPACE_POLICIES = 8 << 20, 20_000
+_ORDINARY_SHARE = 0.01
 
 TOO_LARGE = f"its spec has more than {POLICY_BYTES >> 20} MiB"
 TOO_MANY_RULES = f"it has more than {POLICY_RULES:,} rules"
@@ -27,11 +28,23 @@ NAMESPACE_IS_FULL = (
 
 
 class Weight(NamedTuple):
-    """Policies get room in this order: the smaller first, and then the older."""
+    """Policies get room in the order of these fields."""
 
-    size: int
-    created: str
+    bulk: float
+    age: Age
     ref: PolicyRef
+    size: int
+
+    @classmethod
+    def of(cls, ref: PolicyRef, size: int, age: Age) -> Self:
+        """`size` counts the bytes of the spec."""
+        return cls(bulk(size / NAMESPACE_BYTES), age, ref, size)
+
+
+def bulk(share: float) -> float:
+    """Ranks a policy by its share of a limit: ordinary ones come first, and then the others by
+    size. So neither one large policy nor a flood of small ones displaces an older ordinary one."""
+    return share if share > _ORDINARY_SHARE else 0
 
 
 @dataclass(slots=True)

@@ -97,6 +97,8 @@ def normal_name(name: str) -> str:
 
 
 Peer = PodGroup | Networks | Nodes | Names
+# The time of the creation, which has whole seconds, and the resource version. The oldest is least.
+Age = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +190,7 @@ class Policy:
     is_staged: bool = False
     # It is asked for a pod that it may not select at all, see `presumed`.
     is_presumed: bool = False
+    age: Age = field(default=("", 0), compare=False)
 
     def rules(self, direction: Direction) -> tuple[Rule, ...] | None:
         """The rules for one direction."""
@@ -264,6 +267,14 @@ class Parsed(NamedTuple):
 
     policy: Policy
     problems: tuple[str, ...] = ()
+
+
+def pod_groups(policy: Policy) -> Iterable[PodGroup]:
+    """All groups of pods that a policy names."""
+    yield policy.subject
+    for rules in (policy.ingress, policy.egress):
+        for rule in rules or ():
+            yield from (peer for peer in rule.peers or () if isinstance(peer, PodGroup))
 
 
 def refused(policy: Policy, reason: str) -> Parsed:

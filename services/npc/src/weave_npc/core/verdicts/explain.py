@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
@@ -28,7 +28,7 @@ from weave_npc.core.verdicts.verdict import (
     matches_port,
 )
 
-_NAMED_POLICIES = 3
+_NAMED_POLICIES, _NAMED_PARTS = 3, 10
 _SELECTS = {Direction.INGRESS: "destination", Direction.EGRESS: "source"}
 _FAR_END = {Direction.INGRESS: "source", Direction.EGRESS: "destination"}
 
@@ -135,7 +135,7 @@ def _listing(world: World, flow: Flow, judgement: Judgement) -> Iterator[NearMis
             if not any(isinstance(peer, Names) and peer.matches(name) for peer in rule.peers or ()):
                 continue
             if not matches_port(rule, flow, None):
-                reason = f"allows only {', '.join(map(str, rule.ports or ()))}"
+                reason = f"allows only {_few(rule.ports or ())}"
             elif name in domains_of(world, flow):
                 reason = "an earlier rule decides"
             else:
@@ -170,7 +170,7 @@ class _Question(NamedTuple):
             reasons = map(self._reasons_against_peer, peers)
             yield from min(reasons, key=len, default=["it allows no peer"])
         if not matches_port(rule, self.flow, self.destination):
-            yield f"it allows {', '.join(map(str, rule.ports or ())) or 'no port'}"
+            yield f"it allows {_few(rule.ports or ()) or 'no port'}"
 
     def _reasons_against_peer(self, peer: Peer) -> list[str]:
         match peer:
@@ -180,11 +180,10 @@ class _Question(NamedTuple):
                 if self.candidate is None:
                     return ["it allows pods, and the other end is not a pod"]
                 return self._reasons_against_pod(namespaces, pods, self.candidate)
-            case Networks(blocks) if peer.contains(self.far):
-                allowed = ", ".join(map(str, blocks))
-                return [f"it allows {allowed}, but a node has the addresses of its Node object"]
-            case Networks(blocks):
-                return [f"it allows {', '.join(map(str, blocks))}"]
+            case Networks(listed, holes):
+                allowed = _few(listed) + (f" except {_few(holes)}" if holes else "")
+                but = ", but a node has the addresses of its Node object" * peer.contains(self.far)
+                return [f"it allows {allowed}{but}"]
             case Nodes(selector):
                 return [f"it allows nodes with {selector}"]
             case Names():
@@ -202,6 +201,11 @@ class _Question(NamedTuple):
         if namespaces != name:
             reasons.append(f"it allows pods of namespace {namespaces}")
         return reasons
+
+
+def _few(parts: Sequence[object]) -> str:
+    more = len(parts) - _NAMED_PARTS
+    return ", ".join(map(str, parts[:_NAMED_PARTS])) + (f" and {more} more" if more > 0 else "")
 
 
 def _unmet(selector: Selector, labels: Labels, whose: str) -> list[str]:

@@ -8,57 +8,34 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from weave_npc.core.cluster.groups import PodMasks
 from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PortName, Rule
-from weave_npc.core.selector import EVERYTHING, Operator
+from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PortName, Rule, pod_groups
+from weave_npc.core.selector import EVERYTHING
 
 ONLY_HOST_PODS = "it selects only pods with hostNetwork, to which no policy applies"
 # A policy can have thousands of rules.
 _MOST_TEXTS = 3
 
 
-class _Index:
-    """Has one of all pods that policies cannot tell apart, and finds those of a group."""
-
-    def __init__(self, pods: Iterable[Pod], namespaces: Mapping[str, Labels]) -> None:
-        self._namespaces = namespaces
-        # By namespace and label. None stands for any.
-        self._pods: defaultdict[tuple[str | None, tuple[str, str] | None], list[Pod]]
-        self._pods = defaultdict(list)
-        # Pods with equal labels or ports usually share these objects.
-        unlike = {(pod.key.namespace, id(pod.labels), id(pod.ports)): pod for pod in pods}
-        for pod in unlike.values():
-            for label in (None, *pod.labels.items()):
-                self._pods[pod.key.namespace, label].append(pod)
-                self._pods[None, label].append(pod)
-
-    def has(self, group: PodGroup) -> bool:
-        return next(self.of(group), None) is not None
-
-    def of(self, group: PodGroup) -> Iterator[Pod]:
-        wanted = group.namespaces
-        for pod in self._candidates(group, wanted if isinstance(wanted, str) else None):
-            labels = self._namespaces.get(pod.key.namespace)
-            is_there = isinstance(wanted, str) or (labels is not None and wanted.matches(labels))
-            if is_there and group.pods.matches(pod.labels):
-                yield pod
-
-    def _candidates(self, group: PodGroup, namespace: str | None) -> Iterable[Pod]:
-        found = self._pods.get((namespace, None), ())
-        for each in group.pods.requirements if found else ():
-            if each.operator is Operator.IN:
-                lists = (self._pods.get((namespace, (each.key, v)), ()) for v in each.values)
-                return (pod for listed in lists for pod in listed)
-        return found
-
-
 class Futility:
     """Knows the pods of one moment. `host_pods` are those with hostNetwork."""
 
     def __init__(
-        self, pods: Iterable[Pod], host_pods: Iterable[Pod], namespaces: Mapping[str, Labels]
+        self,
+        pods: Sequence[Pod],
+        host_pods: Sequence[Pod],
+        namespaces: Mapping[str, Labels],
+        policies: Iterable[Policy],
     ) -> None:
-        self._pods, self._host_pods = _Index(pods, namespaces), _Index(host_pods, namespaces)
+        """It answers only for these policies."""
+        groups = [group for policy in policies for group in pod_groups(policy)]
+        self._pods, self._host_pods = (PodMasks(e, namespaces, groups) for e in (pods, host_pods))
+        self._having: defaultdict[PortName, int] = defaultdict(int)
+        for bit, pod in enumerate(pods):
+            for port in pod.ports:
+                self._having[PortName(port.name)] |= 1 << bit
+                self._having[PortName(port.name, port.protocol)] |= 1 << bit
 
     def texts(self, policy: Policy) -> tuple[str, ...]:
         """What cannot work. The texts name no pod, so all nodes say the same."""
@@ -82,24 +59,18 @@ class Futility:
                 f"the peer with {on_hosts.pods} matches only pods with hostNetwork, "
                 "which policies know by the addresses of their nodes"
             )
-        if direction is Direction.INGRESS or has_only_pods:
-            servers = [policy.subject] if direction is Direction.INGRESS else groups
-            for port in dict.fromkeys(rule.ports or ()):
-                if isinstance(port, PortName) and self._is_missing(port, servers):
-                    whose = (
-                        "that the policy selects"
-                        if direction is Direction.INGRESS
-                        else "among its peers"
-                    )
-                    kind = f"{port.protocol} port" if port.protocol else "port"
-                    yield f"no pod {whose} has a {kind} named {port.name!r}"
+        names = [each for each in rule.ports or () if isinstance(each, PortName)]
+        if not names or not (direction is Direction.INGRESS or has_only_pods):
+            return
+        servers = [policy.subject] if direction is Direction.INGRESS else groups
+        # A rule for whole namespaces is also meant for workloads that come later.
+        if any(group.pods == EVERYTHING or not self._pods.of([group]) for group in servers):
+            return
+        whose = "that the policy selects" if direction is Direction.INGRESS else "among its peers"
+        mask = self._pods.of(servers)
+        for port in (each for each in dict.fromkeys(names) if not mask & self._having[each]):
+            kind = f"{port.protocol} port" if port.protocol else "port"
+            yield f"no pod {whose} has a {kind} named {port.name!r}"
 
     def _is_on_hosts(self, group: PodGroup) -> bool:
-        return self._host_pods.has(group) and not self._pods.has(group)
-
-    def _is_missing(self, port: PortName, servers: Sequence[PodGroup]) -> bool:
-        # A rule for whole namespaces is also meant for workloads that come later.
-        if any(group.pods == EVERYTHING or not self._pods.has(group) for group in servers):
-            return False
-        ports = (each for group in servers for pod in self._pods.of(group) for each in pod.ports)
-        return not any(e.name == port.name and port.protocol in (None, e.protocol) for e in ports)
+        return bool(self._host_pods.of([group])) and not self._pods.of([group])

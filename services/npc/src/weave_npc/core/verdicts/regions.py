@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from itertools import islice, pairwise
 
 from weave_model.prefix import Family, Prefix, cover
-from weave_npc.core.policies.policy import Networks
+from weave_npc.core.policies.networks import Networks, of_family
 
 # RFC 1112 and RFC 6666.
 _RESERVED = Prefix.parse("240.0.0.0/8"), Prefix.parse("100::/64")
@@ -16,17 +16,16 @@ _NAMED_BLOCKS = 3
 
 def regions(networks: Collection[Networks], family: Family) -> Collection[list[Prefix]]:
     """All addresses of a family, divided at the edges of the networks."""
-    listed = [
-        (block, number)
-        for number, each in enumerate(networks)
-        for block in each.blocks
-        if block.family is family
-    ]
-    edges = {0, 1 << family.bits}.union(*((block.address, block.end) for block, _ in listed))
-    found: defaultdict[frozenset[int], list[Prefix]] = defaultdict(list)
-    for start, end in pairwise(sorted(edges)):
-        having = (number for block, number in listed if block.address <= start < block.end)
-        found[frozenset(having)] += cover(family, start, end)
+    # At each edge, the networks that begin or end there. Each is a bit.
+    toggled = defaultdict(int, {0: 0, 1 << family.bits: 0})
+    for number, each in enumerate(networks):
+        for edge in of_family(each.edges, family):
+            toggled[edge] |= 1 << number
+    found: defaultdict[int, list[Prefix]] = defaultdict(list)
+    having = 0
+    for start, end in pairwise(sorted(toggled)):
+        having ^= toggled[start]
+        found[having] += cover(family, start, end)
     return found.values()
 
 
