@@ -19,11 +19,13 @@ from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
+from weave_npc.kernel.lost_ends import LostEnds
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.service.assembly import KernelAccess, PolicyNode
 from weave_runtime.store import open_store
 
 CORE, NETWORKING = "/api/v1", "/apis/networking.k8s.io/v1"
+POLICY_API = "/apis/policy.networking.k8s.io"
 
 HOST = ["10.9.0.1"]
 
@@ -60,6 +62,24 @@ class Rig:
         metadata = {"namespace": "shop", "annotations": annotations}
         await self.api.put(path, {"metadata": metadata, "spec": spec})
 
+    async def allow_only_web(self, kind: str) -> None:
+        """Lets a policy of this kind close the database to all pods but the web server."""
+        if kind == "NetworkPolicy":
+            await self.put_policy("closed", CLOSED | FROM_WEB)
+            return
+        db, web = (
+            {"pods": {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": app}}}}
+            for app in ("db", "web")
+        )
+        rules = [
+            {"action": "Accept", "from": [web]},
+            {"action": "Deny", "from": [{"namespaces": {}}]},
+        ]
+        spec = {"tier": "Admin", "priority": 1, "subject": db, "ingress": rules}
+        await self.api.put(f"{POLICY_API}/v1alpha2", {"metadata": {}})
+        path = f"{POLICY_API}/v1alpha2/clusternetworkpolicies/closed"
+        await self.api.put(path, {"metadata": {}, "spec": spec})
+
     @asynccontextmanager
     async def service(self, **options: Any) -> AsyncIterator[PolicyNode]:
         """The service. Its table stays afterwards, as after a kill."""
@@ -72,7 +92,12 @@ class Rig:
         blocked = self.host.space.call(BlockedReader)
         monitor = self.host.space.call(Monitor)
         kernel = KernelAccess(
-            lambda: table, lambda: drops, lambda: connections, lambda: blocked, lambda: monitor
+            lambda: table,
+            lambda: drops,
+            lambda: connections,
+            lambda: blocked,
+            lambda: monitor,
+            lambda: self.host.space.call(LostEnds),
         )
         made = PolicyNode(config, self.api.client(), store, random.Random(1), kernel)
         task = asyncio.ensure_future(made.run())

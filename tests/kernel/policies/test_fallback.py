@@ -112,22 +112,34 @@ async def test_connection_that_passed_without_a_verdict_is_closed(rig, side, pod
     assert not arrives(rig, server, 80, client, 4000)
 
 
-@pytest.mark.xfail(strict=True, reason="the rules of a saved copy label a connection as judged")
-async def test_connection_that_only_a_saved_copy_has_allowed_is_closed(rig):
+@pytest.mark.parametrize(("db", "web", "other"), [(DB, WEB, OTHER), (DB6, "fd00::2", OTHER6)])
+@pytest.mark.parametrize("first", ["flush ruleset\n", ""], ids=["replaced", "added"])
+@pytest.mark.parametrize("kind", ["NetworkPolicy", "ClusterNetworkPolicy"])
+async def test_connection_that_only_a_saved_copy_has_allowed_is_closed(
+    rig, kind, first, db, web, other
+):
     load(rig, SERVICES)
+    await rig.put_pod("web", "web", web, nodeName="n2")
+    await rig.put_pod("other", "web", other, nodeName="n2")
+    await rig.allow_only_web(kind)
     async with rig.service() as made:
-        await admit(made, "db", DB)
+        await admit(made, "db", db)
+        await rig.until(other, db, passes=True)
         saved = ruleset(rig)
-        await rig.put_policy("closed", CLOSED)
-        await rig.until(OTHER, DB, passes=False)
-    load(rig, f"flush ruleset\n{saved}")
-    arrives(rig, OTHER, 4000, DB, 80)
-    arrives(rig, DB, 80, OTHER, 4000)
+        assert arrives(rig, web, 4000, db, 80)
+        await rig.put_pod("other", "other", other, nodeName="n2")
+        await rig.until(other, db, passes=False)
+    load(rig, first + saved)
+    for client in (web, other):
+        assert arrives(rig, client, 4000, db, 80)
+        assert arrives(rig, db, 80, client, 4000)
 
     async with router(rig):
         await eventually(lambda: "fallback" in ruleset(rig))
 
-    assert not arrives(rig, OTHER, 4000, DB, 80)
+    for client, goes_on in ((web, True), (other, False)):
+        assert arrives(rig, client, 4000, db, 80) is goes_on
+        assert arrives(rig, db, 80, client, 4000) is goes_on
 
 
 async def test_connections_that_began_during_the_deletion_are_closed(rig):

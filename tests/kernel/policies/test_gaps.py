@@ -155,7 +155,7 @@ async def test_connection_from_before_conntrack_is_judged_as_it_began(rig, is_se
 
 @pytest.mark.parametrize("near", [20000, 40000])
 @pytest.mark.parametrize("is_server_first", [False, True])
-async def test_such_a_connection_is_reset_if_its_ports_name_no_server(rig, near, is_server_first):
+async def test_such_a_connection_is_reset_if_nothing_names_its_server(rig, near, is_server_first):
     load(rig, SERVICES)
     packets = [(OTHER, near, DB, 50051), (DB, 50051, OTHER, near)]
     for packet in reversed(packets) if is_server_first else packets:
@@ -163,8 +163,9 @@ async def test_such_a_connection_is_reset_if_its_ports_name_no_server(rig, near,
     await rig.put_policy("closed", CLOSED)
 
     async with rig.service() as made:
-        await eventually(lambda: made.cutter.cut)
+        await eventually(lambda: not any(arrives(rig, *packet, "TCP") for packet in packets))
 
+        await eventually(lambda: not arrives(rig, *packets[0], "TCP") and made.drops.resets)
         assert not any(arrives(rig, *packet, "TCP") for packet in packets)
 
 

@@ -55,6 +55,9 @@ def drops(node: Node, *, follow: bool) -> tuple[str, int]:
     with errors_of("npc"):
         known = node.npc.ListDrops(npc_pb2.ListDropsRequest(), timeout=ANSWER_TIMEOUT_S)
     lines = [line for drop in calls.drops().read(known) for line in _drop_lines(drop)]
+    if known.resets:
+        resets = f"{known.resets} reset{'s' * (known.resets > 1)}"
+        lines += [""] * bool(lines) + [f"{resets} for TCP connections that conntrack has forgotten"]
     if known.staged:
         lines += ["", "new connections that staged policies would have blocked on this node:"]
         lines += [f"{staged.connections:>8} {staged.policy}" for staged in known.staged]

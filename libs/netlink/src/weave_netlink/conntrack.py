@@ -25,7 +25,11 @@ _NAT_ADDRESS = {4: 1, 16: 4}
 # Linux gives clients this port or a higher one, and so do other systems.
 FIRST_CLIENT_PORT = 32768
 # Most servers have this port or a lower one.
-_LAST_SERVER_PORT = 9999
+LAST_SERVER_PORT = 9999
+# npc's table sets this label if conntrack has missed the start of a connection, and the role of the
+# first sender is known. With TCP that is the client, and with other protocols the server.
+KNOWN_SENDER_LABEL = 101
+_TCP_NUMBER = 6
 # The kernel counts packets and bytes only if net.netfilter.nf_conntrack_acct is 1.
 _COUNTERS = (9, 10)
 ENDS, _PORTS = 1, 2
@@ -59,6 +63,12 @@ class Direction(NamedTuple):
     protocol: int
     source_port: int
     destination_port: int
+
+    @property
+    def back(self) -> Direction:
+        """The other direction, without NAT."""
+        ports = self.destination_port, self.source_port
+        return Direction(self.destination, self.source, self.protocol, *ports)
 
 
 class Entry(NamedTuple):
@@ -159,18 +169,26 @@ class GroupReader:
         layout = self._layouts[len(message)] = _Layout(message)
         state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
         key, reverse = layout.common(message), None
-        if _is_picked_up(state):
+        is_known = int.from_bytes(labels, "little") >> KNOWN_SENDER_LABEL & 1
+        if is_known and ends.protocol != _TCP_NUMBER:
+            key, ends = (message,), _reversed(ends, there.source_port)
+        # Only a client sends to a Service.
+        elif _is_picked_up(state) and not is_known and asked == (ends.destination, ends.port):
             # Both ports count, so it is a group of its own.
             key, (ends, reverse) = (message,), _possible_ends(ends, there.source_port)
         group = Group(ends, labels, _is_open(state), [], [], reverse, is_answered(entry))
         return self._groups.setdefault(key, group)
 
 
+def _reversed(seen: Ends, port: int) -> Ends:
+    return Ends(seen.destination, seen.source, seen.protocol, port, seen.source, port)
+
+
 def _possible_ends(seen: Ends, port: int) -> tuple[Ends, Ends | None]:
     """The kernel has taken the sender of some packet, from `port`, for the client."""
-    reverse = Ends(seen.destination, seen.source, seen.protocol, port, seen.source, port)
+    reverse = _reversed(seen, port)
     low, high = sorted((seen, reverse), key=lambda ends: ends.port)
-    is_clear = low.port <= _LAST_SERVER_PORT and high.port >= FIRST_CLIENT_PORT
+    is_clear = low.port <= LAST_SERVER_PORT and high.port >= FIRST_CLIENT_PORT
     return (low, None) if is_clear else (seen, reverse)
 
 
@@ -249,6 +267,29 @@ def get(update: Request) -> Request:
 
 def find(either: Direction) -> Request:
     """Asks for the entry of the default zone that has this as one of its directions."""
+    return Request(_GET, 0, _header(len(either.source)) + _tuple(ORIGINAL, either), "connection")
+
+
+def create(there: Direction, labels: bytes, timeout_s: int) -> Request:
+    """Creates the entry of a running connection without NAT. Succeeds if there is one."""
+    parts = [
+        _header(len(there.source)),
+        _tuple(ORIGINAL, there),
+        _tuple(_REPLY, there.back),
+        wire.attribute(_STATUS, _COPIED_STATUS.to_bytes(4, "big")),
+        wire.attribute(_TIMEOUT, timeout_s.to_bytes(4, "big")),
+        wire.attribute(_LABELS, labels),
+    ]
+    if there.protocol == _TCP_NUMBER:
+        # The entry knows no sequence numbers.
+        liberal = (wire.attribute(kind, bytes((_LIBERAL, _LIBERAL))) for kind in _TCP_FLAGS)
+        state = wire.attribute(_TCP_STATE, bytes(_OPEN[:1]))
+        parts.append(wire.nested(_STATE, wire.nested(_TCP, state, *liberal)))
+    flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
+    return Request(_UPDATE, flags, b"".join(parts), "forgotten connection", (errno.EEXIST,))
+
+
+def _tuple(kind: int, either: Direction) -> bytes:
     octets = len(either.source)
     addresses = enumerate((either.source, either.destination), SOURCES[octets])
     ports = wire.nested(
@@ -257,8 +298,7 @@ def find(either: Direction) -> Request:
         wire.u16_big_endian(SOURCE_PORT, either.source_port),
         wire.u16_big_endian(DESTINATION_PORT, either.destination_port),
     )
-    wanted = wire.nested(ORIGINAL, wire.nested(ENDS, *starmap(wire.attribute, addresses)), ports)
-    return Request(_GET, 0, _header(octets) + wanted, "connection")
+    return wire.nested(kind, wire.nested(ENDS, *starmap(wire.attribute, addresses)), ports)
 
 
 def get_first(group: Group) -> Request:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import errno
 import struct
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
 from weave_netlink import wire
-from weave_netlink.nftables import SUBSYSTEM, Kind, Messages
+from weave_netlink.nftables import SUBSYSTEM, Kind, Messages, element
 from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
@@ -18,6 +19,12 @@ TABLE = "weave-npc"
 FALLBACK = "fallback"
 # Below the run directory. npc writes there, and the router reads.
 FALLBACK_FILE = Path("policies", "fallback-1")
+# With the number of a family, the set of addresses that have lost their pod while npc was away.
+WITHDRAWN = "withdrawn"
+# How the sets begin whose keys start with the address of a pod that a rule names.
+PEER_SETS = "pods", "ports"
+# The same for the pods of this node that policies restrict.
+PROTECTED_SETS = ("protected-",)
 
 _MESSAGES = Messages(TABLE)
 # The first attribute of each message about the table or one of its parts.
@@ -90,6 +97,39 @@ def rules(kernel: NetlinkSocket, chain: str) -> list[bytes]:
     """The expressions of each rule of a chain. Empty if there is none. Raises OSError."""
     found = kernel.dump(_MESSAGES.dump(Kind.GET_RULE, wire.text(2, chain)))
     return [wire.parse_attributes(each.payload, _NFGENMSG_BYTES).get(4, b"") for each in found]
+
+
+def addresses(kernel: NetlinkSocket, prefixes: tuple[str, ...]) -> set[bytes] | None:
+    """The addresses in the sets whose names begin like this. None: the table has no such set.
+
+    Raises OSError.
+    """
+    try:
+        listed = kernel.dump(_MESSAGES.dump(Kind.GET_SET))
+    except NetlinkError as error:
+        if error.errno == errno.ENOENT:
+            return None
+        raise
+    sets = (wire.parse_attributes(each.payload, _NFGENMSG_BYTES) for each in listed)
+    names = [name for each in sets if (name := wire.read_text(each[2])).startswith(prefixes)]
+    found = set()
+    for name in names:
+        # The first digit of a name is the family.
+        octets = 4 if next(filter(str.isdigit, name), "") == "4" else 16
+        for message in kernel.dump(_MESSAGES.dump_elements(name)):
+            elements = wire.parse_attributes(message.payload, _NFGENMSG_BYTES).get(3, b"")
+            for _, each in wire.split_attributes(elements):
+                found.add(wire.parse_attributes(wire.parse_attributes(each)[1])[1][:octets])
+    return found if names else None
+
+
+def set_withdrawn(kernel: TransactionSocket, wanted: Collection[bytes]) -> None:
+    """Replaces the addresses of the sets WITHDRAWN. Raises OSError."""
+    requests = []
+    for family, octets in ((4, 4), (6, 16)):
+        name, keys = f"{WITHDRAWN}{family}", (each for each in wanted if len(each) == octets)
+        requests += _MESSAGES.flush_set(name), *_MESSAGES.add_elements(name, map(element, keys))
+    kernel.commit(requests)
 
 
 def _is_about_table(request: Request) -> bool:

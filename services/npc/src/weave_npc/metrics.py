@@ -120,6 +120,11 @@ class PolicyCollector(Collector):
             "Running connections that a change of policies ended.",
             node.cutter.cut,
         )
+        yield _counter(
+            "weavenpc_resets",
+            "TCP resets for connections that conntrack has forgotten, and that may not go on.",
+            node.drops.resets,
+        )
         if node.names is not None and node.names.is_active:
             yield from _of_names(node.names)
 

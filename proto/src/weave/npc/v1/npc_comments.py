@@ -81,6 +81,7 @@ COMMENTS = {
     (4, 13, 3, 1, 2, 3): ' Connections to further destinations.\n',
     (4, 13, 2, 0): ' At most 100, the oldest first.\n',
     (4, 13, 2, 1): ' All staged policies.\n',
+    (4, 13, 2, 2): ' TCP resets that this node has sent for connections that conntrack has forgotten.\n',
     (4, 15, 2, 1): ' The same as RFC 3339 text, or empty.\n',
     (4, 15, 2, 2): ' "ingress" or "egress".\n',
     (4, 15, 2, 3): ' The connection with the names of both ends.\n',

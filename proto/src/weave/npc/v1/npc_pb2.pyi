@@ -776,6 +776,9 @@ class ListDropsResponse(_message.Message):
 
     LATEST_FIELD_NUMBER: _builtins.int
     STAGED_FIELD_NUMBER: _builtins.int
+    RESETS_FIELD_NUMBER: _builtins.int
+    resets: _builtins.int
+    """TCP resets that this node has sent for connections that conntrack has forgotten."""
     @_builtins.property
     def latest(self) -> _containers.RepeatedCompositeFieldContainer[Global___WatchDropsResponse]:
         """At most 100, the oldest first."""
@@ -789,10 +792,11 @@ class ListDropsResponse(_message.Message):
         *,
         latest: _abc.Iterable[Global___WatchDropsResponse] | None = ...,
         staged: _abc.Iterable[Global___ListDropsResponse.Staged] | None = ...,
+        resets: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "staged", b"staged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest", b"latest", "resets", b"resets", "staged", b"staged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -10,7 +10,7 @@ import logging
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_model.groups import is_group
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -21,7 +21,7 @@ from weave_npc.core.verdicts.staging import would_block
 from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
 from weave_npc.flows.blocked_counts import BlockedCounts
 from weave_npc.kernel.blocked import BlockedReader
-from weave_npc.kernel.drop_log import Drop, DropLog
+from weave_npc.kernel.drop_log import Drop, DropLog, Lost
 from weave_runtime.tasks.readers import keep_reading
 
 # A watcher that does not read loses the oldest.
@@ -75,6 +75,10 @@ class Drops:
         self.latest_staged: dict[PolicyRef, str] = {}
         self.destinations: defaultdict[PolicyRef, StagedDestinations]
         self.destinations = defaultdict(StagedDestinations)
+        # Gets the reports about connections that conntrack has forgotten.
+        self.on_lost: Callable[[Lost], None] = lambda _: None
+        # The resets that the table has sent for them.
+        self.resets = 0
 
     async def run(self) -> None:
         """Reads until it is cancelled. Policies are enforced even without the log."""
@@ -105,6 +109,9 @@ class Drops:
 
     def _read(self, source: DropLog) -> None:
         for drop in source.read():
+            if isinstance(drop, Lost):
+                self.on_lost(drop)
+                continue
             if drop.direction is None:
                 self._ask_staged(drop.flow)
                 continue
@@ -112,6 +119,21 @@ class Drops:
             blocked = self.explain(drop)
             log.info("blocked: %s", blocked)
             self._tell(blocked)
+
+    def tell_reset(self, flow: Flow, doubt: str) -> None:
+        """Reports the reset of a forgotten connection. `doubt` is the reason if it is allowed."""
+        local = self._enforcement.local_pods()
+        denials = (e for e in decide(self._world, flow, local).judgements if not e.allowed)
+        if denial := next(denials, None):
+            blocked = self._in_words(flow, denial)
+        else:
+            direction = Direction.INGRESS if flow.destination in local else Direction.EGRESS
+            connection = explain.flow_text(self._world, flow)
+            blocked = Blocked(time.time(), flow, direction, connection, doubt, "")
+        reason = f"reset: conntrack has forgotten the connection; {blocked.reason}"
+        blocked = replace(blocked, reason=reason)
+        log.info("blocked: %s", blocked)
+        self._tell(blocked)
 
     def _ask_staged(self, flow: Flow) -> None:
         found = would_block(self._world, flow, self._enforcement.local_pods())

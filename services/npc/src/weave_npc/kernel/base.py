@@ -7,9 +7,9 @@
 | postrouting | to a pod; addresses are not masqueraded yet                                        |
 | input       | from a pod to its own node, for ClusterNetworkPolicies and strict egress           |
 
-The first two also end TCP connections that the kernel has lost track of. The node itself always
-reaches its pods. Established connections pass first, unless they are marked as cut, because each
-earlier rule costs time for each packet. The chains with hooks stay as long as the table does.
+`lost_rules` has the chains for connections that the kernel has lost track of. The node itself
+always reaches its pods. Established connections pass first, unless they are marked as cut, because
+each earlier rule costs time for each packet. The chains with hooks stay as long as the table does.
 Without them packets would pass.
 """
 
@@ -20,16 +20,19 @@ from dataclasses import dataclass
 
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix
+from weave_netlink.conntrack import KNOWN_SENDER_LABEL
 from weave_netlink.nftables import Code, Messages, SetFlag, Type, decide
+from weave_netlink.policy_table import WITHDRAWN
 from weave_netlink.wire import Request
-from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, LOST, STAGED
-from weave_npc.core.enforcement.local_pods import FROM, SELECTED, TO, TO_NODE
+from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, STAGED
+from weave_npc.core.enforcement.local_pods import FROM, TO, TO_NODE, protected_set
 from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.policies.policy import Direction
-from weave_npc.kernel import blocked, expressions
+from weave_npc.kernel import blocked, expressions, lost_rules, seal
 from weave_npc.kernel.expressions import ADDRESS
 
-CUT = "cut"
+CUT, _LABELLED = "cut", "labelled"
+COUNTERS = frozenset({CUT, lost_rules.RESET, *DROPPED.values()})
 LOG_GROUP = FOOTPRINT.log_group
 # One packet of a connection is reported, then none for this time.
 SEEN_S = 60
@@ -55,7 +58,6 @@ _DROP, _ACCEPT, _RETURN = map(decide, (Code.DROP, Code.ACCEPT, Code.RETURN))
 _SEEN = {_DROP: "seen", _RETURN: "staged-seen"}
 _PINGED = {_DROP: "pinged", _RETURN: "staged-pinged"}
 _IS_CUT = "a network policy no longer allows this connection"
-_IS_LOST = "conntrack has lost this connection, so network policies cannot judge it"
 _IS_LATE = "this may reply to a datagram that passed while network policies were not in force"
 
 
@@ -79,9 +81,14 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     # The old network lets all multicast pass, and its pods rely on that.
     exempt = (expressions.is_multicast_from(each) + _ACCEPT for each in old_ranges)
     cut = expressions.is_cut() + expressions.count(CUT) + _DROP
-    lost = expressions.condition_expressions(MidStream()) + decide(Code.GOTO, LOST)
+    lost, lost_here = (lost_rules.judging(is_output=each) for each in (False, True))
+    noted, noted_here = (lost_rules.noting(is_forwarded=each) for each in (True, False))
+    # One test for both labels, because each packet pays for it.
+    labelled = expressions.has_label(expressions.CUT_LABEL, KNOWN_SENDER_LABEL)
+    labelled += decide(Code.JUMP, _LABELLED)
     known = expressions.is_established() + _ACCEPT
     sources, targets = tuple(_led(End.SOURCE, FROM)), tuple(_led(End.DESTINATION, TO))
+    targets = decide(Code.JUMP, WITHDRAWN), *targets
     targets += tuple(expressions.led_by_member(family, f"{TO}{family}") for family in Family)
     # A pod must find its gateway, whatever it may send to its node.
     to_node = expressions.is_neighbour_discovery() + _ACCEPT, *_led(End.SOURCE, TO_NODE)
@@ -93,17 +100,25 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
     )
     found = {
         LATE: BaseChain(tuple(_late()), purpose=_IS_LATE),
-        LOST: BaseChain(tuple(_lost()), purpose=_IS_LOST),
+        WITHDRAWN: BaseChain(tuple(_withdrawn())),
+        seal.CHAIN: BaseChain((seal.rule(),)),
         STAGED: BaseChain(tuple(_staged())),
-        "forward": BaseChain((*exempt, cut, known, lost, *sources), (_FORWARD, _SOURCE), _IS_CUT),
-        "output": BaseChain((known, lost, *sources), (_OUTPUT, _SOURCE)),
+        _LABELLED: BaseChain((lost_rules.noting_reversed(), cut), purpose=_IS_CUT),
+        "forward": BaseChain(
+            (*exempt, noted, labelled, known, lost, *sources), (_FORWARD, _SOURCE)
+        ),
+        "output": BaseChain(
+            (noted_here, known, seal.trigger(), lost_here, *sources), (_OUTPUT, _SOURCE)
+        ),
         "to-pods": BaseChain((known, *outer_out, late, *targets), BEFORE_PODS),
-        "to-this-node": BaseChain((cut,), (_INPUT, _SOURCE), _IS_CUT),
-        "to-programs": BaseChain((*outer_in, known, *to_node), BEFORE_PROGRAMS),
+        "to-this-node": BaseChain((noted_here, cut), (_INPUT, _SOURCE), _IS_CUT),
+        "to-programs": BaseChain((*outer_in, known, lost, *to_node), BEFORE_PROGRAMS),
     }
     found |= {name: BaseChain(rules) for name, rules in blocked.chains().items()}
+    found |= {name: BaseChain(r, purpose=why) for name, (r, why) in lost_rules.chains().items()}
     # Only the maps lead there. The hooks of a deleted table run on for a moment with empty maps.
-    found |= {JUDGED[each]: BaseChain((expressions.set_judged(each),)) for each in Direction}
+    for each in Direction:
+        found[JUDGED[each]] = BaseChain((expressions.set_judged(each), *seal.labelling()))
     return found | {DROPPED[direction]: _dropped(direction) for direction in Direction}
 
 
@@ -116,10 +131,15 @@ def writing(messages: Messages, wanted: Mapping[str, BaseChain]) -> Iterator[Req
 
 
 def timed_sets(messages: Messages) -> Iterator[Request]:
-    """The sets whose elements expire, such as the connections that were reported recently."""
+    """The sets whose elements do not come from policies. Most of these expire, such as the
+    connections that were reported recently."""
     flags = SetFlag.DYNAMIC | SetFlag.TIMEOUT
     yield from blocked.sets(messages)
+    yield from lost_rules.sets(messages)
+    yield seal.declaration(messages)
     for family in Family:
+        # The router fills and empties it.
+        yield messages.set(f"{WITHDRAWN}{family}", [ADDRESS[family]])
         for side in (TO, FROM):
             name = late_set(side, family)
             yield messages.set(name, [ADDRESS[family]], SetFlag.TIMEOUT, timeout_s=LATE_S)
@@ -132,8 +152,9 @@ def timed_sets(messages: Messages) -> Iterator[Request]:
 
 def timed_names() -> frozenset[str]:
     """Their names."""
-    names = (*_SEEN.values(), *_PINGED.values(), f"{LATE}-{TO}", f"{LATE}-{FROM}")
-    return frozenset(f"{name}{family}" for family in Family for name in names) | blocked.set_names()
+    names = (*_SEEN.values(), *_PINGED.values(), f"{LATE}-{TO}", f"{LATE}-{FROM}", WITHDRAWN)
+    own = frozenset(f"{name}{family}" for family in Family for name in names)
+    return own | blocked.set_names() | lost_rules.set_names() | {seal.UNSEALED}
 
 
 def late_set(side: str, family: Family) -> str:
@@ -153,20 +174,22 @@ def _led(end: End, name: str) -> Iterator[bytes]:
         yield expressions.led_by(end, family, f"{name}{family}")
 
 
-def _lost() -> Iterator[bytes]:
-    """Resets the TCP connections of selected pods, because the kernel no longer knows
-    which end opened them."""
-    yield expressions.is_local() + _ACCEPT
+def _withdrawn() -> Iterator[bytes]:
+    """Closes protected pods to addresses that have lost their pod while npc was away."""
+    ingress, egress = (decide(Code.GOTO, DROPPED[d]) for d in (Direction.INGRESS, Direction.EGRESS))
     for family in Family:
-        for end in End:
-            yield expressions.is_in([end], family, f"{SELECTED}{family}") + expressions.reset()
+        comes, goes = (expressions.is_in([end], family, f"{WITHDRAWN}{family}") for end in End)
+        servers, clients = (protected_set(side, family) for side in (TO, FROM))
+        yield comes + expressions.is_in([End.DESTINATION], family, servers) + ingress
+        yield comes + expressions.is_to_member(family, servers) + ingress
+        yield goes + expressions.is_in([End.SOURCE], family, clients) + egress
 
 
 def _dropped(direction: Direction) -> BaseChain:
     """Counts, reports the first packet of each connection, and drops. Packets of
     this node itself may pass."""
     rules = [expressions.is_local() + _ACCEPT, expressions.count(DROPPED[direction])]
-    rules.append(blocked.counting(direction))
+    rules += *lost_rules.denying(), blocked.counting(direction)
     purpose = f"network policies do not allow this {direction}"
     return BaseChain((*rules, *_told(direction, _DROP), _DROP), purpose=purpose)
 

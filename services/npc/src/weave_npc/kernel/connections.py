@@ -22,10 +22,16 @@ from weave_netlink.wire import Request
 from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
-from weave_npc.kernel.expressions import CUT_LABEL, JUDGED_LABELS, PROTOCOLS, label_bits
+from weave_npc.kernel.expressions import (
+    CUT_LABEL,
+    JUDGED_LABELS,
+    PROTOCOLS,
+    SEALED_LABEL,
+    label_bits,
+)
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
-_CUT, _JUDGED = label_bits(CUT_LABEL), label_bits(*JUDGED_LABELS.values())
+_CUT, _JUDGED = label_bits(CUT_LABEL), label_bits(*JUDGED_LABELS.values(), SEALED_LABEL)
 _SIGNAL = Messages("weave-npc-cut")
 # Connections are marked while more are read.
 _PART = 2000
@@ -58,7 +64,8 @@ class Alike:
     def is_judged(self, local: Container[Prefix]) -> bool:
         """Whether the fallback knows that the policies of these addresses have seen them."""
         ends = {Direction.EGRESS: self.flow.source, Direction.INGRESS: self.flow.destination}
-        needed = (JUDGED_LABELS[direction] for direction, end in ends.items() if end in local)
+        needed = [JUDGED_LABELS[direction] for direction, end in ends.items() if end in local]
+        needed += [SEALED_LABEL] if needed else []
         return all(_has(self.group.labels, label_bits(each)) for each in needed)
 
     @property
@@ -127,7 +134,7 @@ class Connections:
     def adopt(self, allowed: Iterable[Alike], unclear: Iterable[Alike]) -> None:
         """Settles connections that began without the table. Raises OSError.
 
-        Unclear ones lose their entries. The table then resets them, and their clients begin again.
+        Unclear ones lose their entries. Then the table reports their next segments.
         """
         labels = conntrack.set_labels((each.group for each in allowed), _JUDGED, _JUDGED)
         # A copy could disturb an allowed connection.

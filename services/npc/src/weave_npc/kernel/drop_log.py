@@ -7,11 +7,13 @@ import struct
 from dataclasses import dataclass
 
 from weave_model.prefix import Prefix
+from weave_netlink import conntrack
 from weave_npc.core.enforcement.compiler import STAGED
 from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.base import LOG_GROUP
 from weave_npc.kernel.expressions import PROTOCOLS
+from weave_npc.kernel.lost_rules import HELD, RESET
 from weave_npc.kernel.packet_log import PacketLog
 
 _COPIED_BYTES, _GATHER_S = 96, 0.1
@@ -29,13 +31,21 @@ class Drop:
     flow: Flow
 
 
+@dataclass(frozen=True, slots=True)
+class Lost:
+    """A packet of a connection that conntrack has forgotten. It was held back, or got a reset."""
+
+    packet: conntrack.Direction
+    is_reset: bool
+
+
 class DropLog(PacketLog):
     """The group of the table of the policies."""
 
     def __init__(self) -> None:
         super().__init__(LOG_GROUP, _COPIED_BYTES, _GATHER_S)
 
-    def read(self) -> list[Drop]:
+    def read(self) -> list[Drop | Lost]:
         """The drops that have arrived. The kernel counts those that were lost on the way."""
         try:
             packets = self.packets()
@@ -43,28 +53,32 @@ class DropLog(PacketLog):
             if error.errno == errno.ENOBUFS:
                 return []
             raise
-        return [
-            Drop(None if prefix == STAGED else Direction(prefix), flow)
-            for prefix, packet in packets
-            if prefix in {STAGED, *Direction} and (flow := flow_of(packet))
-        ]
+        found: list[Drop | Lost] = []
+        for prefix, packet in packets:
+            if (seen := _tuple_of(packet)) is None:
+                continue
+            if prefix in (HELD, RESET):
+                found.append(Lost(seen, prefix == RESET))
+            elif prefix in {STAGED, *Direction}:
+                found.append(Drop(None if prefix == STAGED else Direction(prefix), opened_by(seen)))
+        return found
 
 
-def flow_of(packet: bytes) -> Flow | None:
-    """The connection that a packet opens. None: the IP header is incomplete."""
+def opened_by(packet: conntrack.Direction) -> Flow:
+    """The connection, if the sender of this packet is its client."""
+    source, destination = (Prefix.from_bytes(end, len(end) * 8) for end in packet[:2])
+    return Flow(source, destination, _PROTOCOL_NAMES.get(packet.protocol), packet.destination_port)
+
+
+def _tuple_of(packet: bytes) -> conntrack.Direction | None:
     try:
         if packet[0] >> 4 == 4:
-            number, start, ends = packet[9], (packet[0] & 15) * 4, packet[12:20]
+            number, start = packet[9], (packet[0] & 15) * 4
+            source, destination = struct.unpack_from("4s4s", packet, 12)
         else:
-            number, start, ends = packet[6], 40, packet[8:40]
-        half = len(ends) // 2
-        source, destination = (
-            Prefix.from_bytes(end, half * 8) for end in (ends[:half], ends[half:])
-        )
-        protocol = _PROTOCOL_NAMES.get(number)
-        if protocol is None:
-            return Flow(source, destination)
-        (port,) = struct.unpack_from(">H", packet, start + 2)
-    except (IndexError, ValueError, struct.error):
+            number, start = packet[6], 40
+            source, destination = struct.unpack_from("16s16s", packet, 8)
+        ports = struct.unpack_from(">HH", packet, start) if number in _PROTOCOL_NAMES else (0, 0)
+    except (IndexError, struct.error):
         return None
-    return Flow(source, destination, protocol, port)
+    return conntrack.Direction(source, destination, number, *ports)

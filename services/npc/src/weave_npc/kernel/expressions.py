@@ -44,6 +44,8 @@ CUT_LABEL = 97
 JUDGED_LABELS = {Direction.INGRESS: 98, Direction.EGRESS: 99}
 # The bit of a connection whose first answer is in the record.
 RECORDED_LABEL = 100
+# The bit of a connection that npc's own table has judged, and not a saved copy of it.
+SEALED_LABEL = 102
 
 _CODES = {kind: Code[kind.name] for kind in Kind}
 # Offset in the network header.
@@ -62,7 +64,8 @@ _ESTABLISHED_OR_RELATED, _NEW, _UNTRACKED = 2 | 4, 8, 64
 _SYN = 2
 # The rules of a chain repeat many parts.
 _RECENT = 256
-_CT_STATE, _CT_DIRECTION, _CT_LABELS = 0, 1, 13
+_CT_STATE, _CT_DIRECTION, _CT_STATUS, _CT_LABELS = 0, 1, 2, 13
+_ASSURED, _CONFIRMED, _DNAT = 4, 8, 32
 _FIB_SOURCE, _FIB_DESTINATION, _FIB_TYPE, _LOCAL = 1, 2, 3, 2
 _decide = functools.lru_cache(maxsize=_RECENT)(decide)
 
@@ -144,6 +147,30 @@ def is_local(flag: int = _FIB_SOURCE) -> bytes:
     return found + compare(_EQUAL, struct.pack("=I", _LOCAL))
 
 
+def is_to_this_node() -> bytes:
+    """The destination is an address of this host."""
+    return is_local(_FIB_DESTINATION)
+
+
+def is_confirmed() -> bytes:
+    """An earlier packet of the connection has passed."""
+    return _has_status(_CONFIRMED)
+
+
+def is_assured() -> bytes:
+    """The connection is more than one question with its answer."""
+    return _has_status(_ASSURED)
+
+
+def is_translated() -> bytes:
+    """DNAT has changed the destination of the connection."""
+    return _has_status(_DNAT)
+
+
+def _has_status(bit: int) -> bytes:
+    return tracking(_CT_STATUS) + has_bits(struct.pack("=I", bit))
+
+
 def is_established() -> bytes:
     """The packet belongs to a connection that was allowed, or is an error about one."""
     mask = struct.pack("=I", _ESTABLISHED_OR_RELATED)
@@ -192,6 +219,11 @@ def is_unjudged(direction: Direction) -> bytes:
     return lacks_label(JUDGED_LABELS[direction])
 
 
+def has_label(*numbers: int) -> bytes:
+    """The connection has one of these labels."""
+    return tracking(_CT_LABELS) + has_bits(label_bits(*numbers))
+
+
 def lacks_label(number: int) -> bytes:
     """The packet has a connection, and that lacks this label."""
     label = label_bits(number)
@@ -199,8 +231,9 @@ def lacks_label(number: int) -> bytes:
 
 
 def was_judged(*directions: Direction) -> bytes:
-    """The connection has the label of one of these directions."""
-    return tracking(_CT_LABELS) + has_bits(label_bits(*(JUDGED_LABELS[d] for d in directions)))
+    """npc's own table has given the connection the label of one of these directions."""
+    judged = tracking(_CT_LABELS) + has_bits(label_bits(*(JUDGED_LABELS[d] for d in directions)))
+    return judged + has_label(SEALED_LABEL)
 
 
 def set_judged(direction: Direction) -> bytes:
@@ -288,10 +321,12 @@ def is_protocol(number: int) -> bytes:
     return meta(_L4PROTO) + compare(_EQUAL, bytes([number]))
 
 
-def limit(per_second: int, burst: int, *, is_over: bool = False, in_bytes: bool = False) -> bytes:
+def limit(
+    rate: int, burst: int, *, is_over: bool = False, in_bytes: bool = False, period_s: int = 1
+) -> bytes:
     """No more than so many packets or bytes pass on to the next expression, or only the others."""
-    rate, second = per_second.to_bytes(8, "big"), (1).to_bytes(8, "big")
-    parts = wire.attribute(1, rate), wire.attribute(2, second), big(3, burst), big(4, in_bytes)
+    amount, period = rate.to_bytes(8, "big"), period_s.to_bytes(8, "big")
+    parts = wire.attribute(1, amount), wire.attribute(2, period), big(3, burst), big(4, in_bytes)
     return expression("limit", *parts, big(5, is_over))
 
 
@@ -302,9 +337,19 @@ def log(group: int, prefix: str, snap_bytes: int) -> bytes:
     )
 
 
+def zero_key() -> bytes:
+    """Loads 0, for a set with one element. nft cannot read a constant key that it has listed."""
+    return meta(_MARK) + masked(bytes(4))
+
+
 def is_known(name: str) -> bytes:
     """The key in the registers is in a set."""
     return _lookup(name)
+
+
+def is_unknown(name: str) -> bytes:
+    """The key in the registers is not in a set."""
+    return _lookup(name, is_negated=True)
 
 
 def remember(name: str) -> bytes:
@@ -313,9 +358,11 @@ def remember(name: str) -> bytes:
     return expression("dynset", big(4, 1), big(3, 0), wire.text(1, name), no_timeout, big(9, 0))
 
 
-def refresh(name: str, *inner: bytes) -> bytes:
-    """Adds the key in the registers to a set, or renews it. `inner` is from `of_element`."""
-    parts = big(4, 1), big(3, 1), wire.text(1, name), wire.attribute(6, bytes(8))
+def refresh(name: str, *inner: bytes, timeout_s: int = 0) -> bytes:
+    """Adds the key in the registers to a set, or renews it. `inner` is from `of_element`. Without
+    `timeout_s`, the time of the set applies."""
+    timeout = wire.attribute(6, (timeout_s * 1000).to_bytes(8, "big"))
+    parts = big(4, 1), big(3, 1), wire.text(1, name), timeout
     return expression("dynset", *parts, *inner, big(9, 0))
 
 

@@ -14,7 +14,6 @@ from weave_netlink.policy_table import TABLE
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
-from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.local_pods import FIXED_SETS, FROM, TO, Protected
 from weave_npc.core.enforcement.rules import ACCEPT, Chain, Rule
 from weave_npc.core.enforcement.sets import LookupSet
@@ -30,11 +29,12 @@ from weave_npc.core.enforcement.table import (
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.kernel import base, elements, fallback, features
 from weave_npc.kernel.expressions import rule_expressions
+from weave_npc.kernel.seal import Sealer
 
 # Stands for a rule in the kernel that equals none of ours.
 _FOREIGN = Rule((), ACCEPT, "not ours")
 _UNREAD = SetContent(SetKind(Holds.ADDRESSES, Family.IPV4))
-_FIXED_COUNTERS = frozenset({base.CUT, *DROPPED.values()})
+_FIXED_COUNTERS = base.COUNTERS
 
 
 class PolicyTable:
@@ -45,12 +45,14 @@ class PolicyTable:
         features.require_nftables()
         self._old_ranges = old_ranges
         self._socket = TransactionSocket()
+        self._sealer = Sealer()
         self.port = self._socket.port
         self._messages = Messages(TABLE)
 
     def close(self) -> None:
         """Closes the socket; the table stays."""
         self._socket.close()
+        self._sealer.close()
 
     def identity(self) -> int:
         """Tells this table from a copy. 0: none is in force."""
@@ -89,6 +91,14 @@ class PolicyTable:
     def carry_out(self, change: Change) -> None:
         """Carries out one transaction. If it raises NetlinkError, nothing has changed."""
         self._socket.commit(list(self._requests(self._messages, change, self._set_names)))
+
+    def commit(self, requests: list[Request]) -> None:
+        """The same for sets whose elements do not come from policies."""
+        self._socket.commit(requests)
+
+    def seal(self) -> None:
+        """Lets the table label its connections as npc's own, for a week."""
+        self._sealer.seal(self._socket)
 
     def read(self, desired: Table) -> Table:
         """The kernel's part of all that policies need, comparable with `desired`."""
@@ -173,6 +183,7 @@ class PolicyTable:
                 subject = f"network policies need a kernel with {', '.join(missing)}"
                 raise NetlinkError(error.errno or 0, subject, "") from error
             raise
+        self.seal()
 
     def _has(self, chains: Mapping[str, base.BaseChain]) -> bool:
         found = self._rules()

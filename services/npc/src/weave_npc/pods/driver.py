@@ -92,6 +92,10 @@ class PodDriver:
             return f"the API server to list {', '.join(unlisted)}"
         return "" if is_settled else self._mesh.missing() or "the pods of other nodes"
 
+    async def unreached(self) -> str:
+        """The nodes that the mesh does not reach, in words. Empty: there are none."""
+        return await self._mesh.unreached()
+
     async def run(self, has_nodes: asyncio.Event) -> None:
         """Runs until it is cancelled."""
         await self.stored.load()

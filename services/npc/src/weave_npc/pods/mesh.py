@@ -8,6 +8,8 @@ from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from typing import TYPE_CHECKING
 
+import grpc
+
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_model.errors import DomainError, Invalid
@@ -16,6 +18,7 @@ from weave_model.prefix import Family, format_address
 from weave_model.ring import RingView
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.marks import Addresses
+from weave_runtime.problems.problem_list import some
 from weave_runtime.rpc import replication
 from weave_runtime.rpc.client import follow
 from weave_runtime.rpc.messages import read_ring
@@ -29,6 +32,8 @@ if TYPE_CHECKING:
 
 # A node may use a block before all others know that it owns it.
 _LOOK_S = 5.0
+# The status of npc waits for it.
+_STATUS_S = 0.3
 _RING, _PODS = "ipam to report the address ring", "gossip to list the pods of other nodes"
 _PEERS = "gossip to list its peers"
 
@@ -56,6 +61,15 @@ class Mesh:
     def missing(self) -> str:
         """What the service waits for. Empty: nothing."""
         return next(iter(self._missing), "")
+
+    async def unreached(self) -> str:
+        """The other nodes whose news do not arrive, in words. Empty: there are none."""
+        request = gossip_pb2.GetStatusRequest(brief=True)
+        try:
+            status = await self._gossip.GetStatus(request, timeout=_STATUS_S)
+        except grpc.RpcError:
+            return "other nodes"
+        return some(sorted(e.nickname or e.name for e in status.peers if not e.reachable))
 
     async def follow(self) -> None:
         """Follows the ring and the documents until it is cancelled."""

@@ -23,6 +23,7 @@ from weave_npc.flows.drops import Drops
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
+from weave_npc.kernel.lost_ends import LostEnds
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.driver import PodDriver
 from weave_npc.policies.futile import FutilePolicies
@@ -35,6 +36,7 @@ from weave_npc.service.recording import Recording
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.gaps import Gaps
+from weave_npc.table.settler import Settler
 from weave_npc.table.table_thread import TableInKernel
 from weave_npc.table.writer import Writer
 from weave_runtime.lifecycle import memory, removal
@@ -57,6 +59,7 @@ class KernelAccess:
     blocked: Callable[[], BlockedReader] = BlockedReader
     # It runs in the event loop.
     monitor: Callable[[], Monitor] = Monitor
+    lost_ends: Callable[[], LostEnds] = LostEnds
 
 
 class PolicyNode:
@@ -102,6 +105,7 @@ class PolicyNode:
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
         self.values = ChartValues(config, api)
         self.drops = Drops(self.enforcement, kernel.drop_log, kernel.blocked)
+        self._settler = Settler(self.enforcement, self.writer, kernel.lost_ends, self.drops)
         parts = self.enforcement, self.cutter, self.writer, self._monitor
         self.recording = Recording(config, api, *parts, self._pod_ranges)
         self._config = config
@@ -133,6 +137,7 @@ class PolicyNode:
             tasks.create_task(self.writer.run())
             tasks.create_task(self.drops.run())
             tasks.create_task(self.cutter.run())
+            tasks.create_task(self._settler.run())
             self.recording.follow(self.values, tasks)
             events = self._events
             tasks.create_task(events.run())

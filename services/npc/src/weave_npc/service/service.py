@@ -82,6 +82,11 @@ class NpcService(NpcServicer):
             from weave_npc.domain_names.status import add_status
 
             add_status(status, node.names)
+        if status.HasField("stale") and (nodes := await node.pods.unreached()):
+            status.failing_work.append(
+                f"cannot learn of deleted pods on {nodes}, neither from the API server nor from "
+                "the mesh: a new pod may have the access of a deleted one"
+            )
         status.problem_list.extend(write_problems(problems(status)))
         return status
 
@@ -148,6 +153,7 @@ class NpcService(NpcServicer):
         seen = drops.destinations if request.destinations else {}
         return pb.ListDropsResponse(
             latest=map(codec.drop_message, drops.latest),
+            resets=drops.resets,
             staged=[
                 codec.staged_message(policies[ref], drops.staged_counts[ref], seen.get(ref))
                 for ref in sorted(self._node.cluster.policies.staged)

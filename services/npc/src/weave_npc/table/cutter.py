@@ -133,7 +133,7 @@ class Cutter:
                     await loop.run_in_executor(marker, connections.mark, cut, healed)
                     if unlabelled or unclear:
                         await loop.run_in_executor(marker, connections.adopt, unlabelled, unclear)
-                    self.cut += sum(each.count for each in (*cut, *unclear))
+                    self.cut += sum(each.count for each in cut)
                     allowed += sum(each.count for each in healed)
         except OSError as error:
             self._work.failed(error)

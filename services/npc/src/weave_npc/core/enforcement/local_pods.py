@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, format_address
-from weave_npc.core.enforcement.compiler import JUDGED, LOST, STAGED
-from weave_npc.core.enforcement.rules import Chain, MidStream, Rule, goto, jump
+from weave_npc.core.enforcement.compiler import JUDGED, STAGED
+from weave_npc.core.enforcement.rules import Chain, Rule, goto, jump
 from weave_npc.core.enforcement.table import Element, Holds, Led, Pair, SetKind
 from weave_npc.core.facts import PodKey
 from weave_npc.core.names.lookups import Asker
@@ -20,10 +20,12 @@ TO, FROM, TO_NODE = "to", "from", "to-node"
 SELF = "self"
 # Addresses of local pods that a policy selects.
 SELECTED = "selected"
-_HOLDS = {SELF: Holds.PAIRS, SELECTED: Holds.ADDRESSES}
+# The sets with the addresses of `Protected`.
+_PROTECTED = {side: f"protected-{side}" for side in (TO, FROM, TO_NODE)}
+_HOLDS = {SELF: Holds.PAIRS} | dict.fromkeys((SELECTED, *_PROTECTED.values()), Holds.ADDRESSES)
 FIXED_SETS = {
     f"{name}{family}": SetKind(_HOLDS.get(name, Holds.CHAINS), family)
-    for name in (TO, FROM, TO_NODE, SELF, SELECTED)
+    for name in (TO, FROM, TO_NODE, *_HOLDS)
     for family in Family
 }
 # The addresses of local pods that policies restrict, by TO, FROM and TO_NODE. No value is empty.
@@ -44,6 +46,11 @@ class Profile(NamedTuple):
     asker: Asker | None = None
     # Directions in which a policy may forbid something.
     restricted: frozenset[Direction] = frozenset()
+
+
+def protected_set(side: str, family: Family) -> str:
+    """The name of the set with one side of `Protected`."""
+    return f"{_PROTECTED[side]}{family}"
 
 
 def protected(profiles: Iterable[Profile]) -> Protected:
@@ -72,8 +79,7 @@ def pod_chains(profiles: dict[PodKey, Profile]) -> dict[str, Chain]:
             first = (Rule((), jump(STAGED)),) if direction in profile.staged else ()
             chains[_pod_chain(name, profile)] = (*first, judged[direction], last)
         if profile.judges_own_node:
-            lost = Rule((MidStream(),), goto(LOST))
-            chains[_pod_chain(TO_NODE, profile)] = (lost, judged[Direction.EGRESS], egress)
+            chains[_pod_chain(TO_NODE, profile)] = (judged[Direction.EGRESS], egress)
     return chains
 
 
@@ -90,6 +96,9 @@ def fixed_elements(profiles: dict[PodKey, Profile]) -> defaultdict[str, set[Elem
                 elements[f"{SELECTED}{family}"].add(address)
             if profile.judges_own_node:
                 elements[f"{TO_NODE}{family}"].add(Led(address, _pod_chain(TO_NODE, profile)))
+    for side, addresses in protected(profiles.values()).items():
+        for address in addresses:
+            elements[protected_set(side, address.family)].add(address)
     return elements
 
 
