@@ -177,7 +177,7 @@ DISTURBANCES = {
     "iptables-restore": Disturbance(
         _RESTORE_IPTABLES, "iptables -P FORWARD ACCEPT; ip6tables -P FORWARD ACCEPT"
     ),
-    "conntrack": Disturbance("conntrack -F", breaks=Breaks.ALL),
+    "conntrack": Disturbance("conntrack -F", breaks=Breaks.TRANSLATED),
     "networkd": _restart_of("networkd", [("/etc/systemd/network/99-all.network", DHCP_EVERYWHERE)]),
     "NetworkManager": _restart_of("NetworkManager"),
     "dhcpcd": _restart_of("dhcpcd"),

@@ -17,6 +17,7 @@ VARIANT = os.environ.get("TABLE_VARIANT") or "plain"
 NAMES = [name for name, each in DISTURBANCES.items() if each.variant in ("", VARIANT)]
 OVERLAPS = [
     "no-npc+nftables",
+    "no-npc+older-ruleset",
     "no-api-server+nftables",
     "no-api-server+npc-restart+nftables",
     "no-router+routes-flushed",
