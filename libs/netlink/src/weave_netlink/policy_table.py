@@ -125,7 +125,7 @@ def addresses(kernel: NetlinkSocket, prefixes: tuple[str, ...]) -> set[bytes] | 
 
 def set_withdrawn(kernel: TransactionSocket, wanted: Collection[bytes]) -> None:
     """Replaces the addresses of the sets WITHDRAWN. Raises OSError."""
-    requests = []
+    requests: list[Request] = []
     for family, octets in ((4, 4), (6, 16)):
         name, keys = f"{WITHDRAWN}{family}", (each for each in wanted if len(each) == octets)
         requests += _MESSAGES.flush_set(name), *_MESSAGES.add_elements(name, map(element, keys))
