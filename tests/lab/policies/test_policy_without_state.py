@@ -24,6 +24,7 @@ from tests.lab.spaces import connected, datagrams, exchange, host, inside
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_lab import LabSpec
+from weave_lab.cni import CniError
 
 pytestmark = pytest.mark.lab
 
@@ -342,18 +343,11 @@ def successor(site, former):
     return made
 
 
-@pytest.mark.parametrize(
-    ("outage", "node"),
-    [
-        (frozen, "n1"),
-        pytest.param(killed, "n1", marks=pytest.mark.nightly),
-        pytest.param(killed, "n2", marks=pytest.mark.nightly),
-    ],
-)
-def test_new_pod_inherits_nothing_while_npc_is_away(site, stack, outage, node):
-    """The deleted pods are on `node`. Their successors also take over their UDP flows."""
+@pytest.mark.parametrize("outage", all_at_night([frozen, killed], each_push=[frozen]))
+def test_new_pod_inherits_nothing_while_npc_is_away(site, stack, outage):
+    """The successors of the deleted pods also try to go on with their UDP flows."""
     kept, servers = zip(*(pair(site, f"web-{k}", f"db-{k}") for k in ("np", "cnp")), strict=True)
-    gone = [site.add_pod(node, f"gone-{next(NUMBERS)}", f"web-{k}") for k in ("np", "cnp")]
+    gone = [site.add_pod("n1", f"gone-{next(NUMBERS)}", f"web-{k}") for k in ("np", "cnp")]
     wait_until(lambda: all(all(answers(*each)) for each in zip(gone, servers, strict=True)))
     addresses = [pod.addresses for pod in gone]
     listeners = []
@@ -379,6 +373,25 @@ def test_new_pod_inherits_nothing_while_npc_is_away(site, stack, outage, node):
         assert answers(stranger, server) == [False, False]
     site.relabel(strangers[0], "web-np")
     wait_until(lambda: all(answers(strangers[0], servers[0])), 30)
+
+
+@pytest.mark.nightly
+def test_address_of_the_own_node_is_closed_and_kept_while_npc_is_down(site):
+    _, db = pair(site, "web-np", "db-np")
+    gone = site.add_pod("n2", f"gone-{next(NUMBERS)}", "web-np")
+    addresses = gone.addresses
+
+    def closed():
+        sets = (f"list set inet weave-npc withdrawn{family}" for family in (4, 6))
+        return host(db.node).run("nft", "; ".join(sets)).replace(",", " ").split()
+
+    with killed(db.node):
+        gone.node.delete_pod(gone.name)
+
+        wait_until(lambda: {*addresses} <= {*closed()}, 20)
+        with pytest.raises(CniError, match="in use"):
+            successor(site, addresses)
+    wait_until(lambda: {*addresses}.isdisjoint(closed()), 30)
 
 
 @contextlib.contextmanager

@@ -63,12 +63,13 @@ class Mesh:
         return next(iter(self._missing), "")
 
     async def unreached(self) -> str:
-        """The other nodes whose news do not arrive, in words. Empty: there are none."""
+        """The nodes that gossip does not reach, in words. Empty: it names none."""
         request = gossip_pb2.GetStatusRequest(brief=True)
         try:
             status = await self._gossip.GetStatus(request, timeout=_STATUS_S)
         except grpc.RpcError:
-            return "other nodes"
+            # `weave status` reports that itself.
+            return ""
         return some(sorted(e.nickname or e.name for e in status.peers if not e.reachable))
 
     async def follow(self) -> None:
