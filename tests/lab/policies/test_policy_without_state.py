@@ -383,7 +383,7 @@ def test_address_of_the_own_node_is_closed_and_kept_while_npc_is_down(site):
 
     def closed():
         sets = (f"list set inet weave-npc withdrawn{family}" for family in (4, 6))
-        return host(db.node).run("nft", "; ".join(sets)).replace(",", " ").split()
+        return " ".join(host(db.node).run("nft", each) for each in sets).replace(",", " ").split()
 
     with killed(db.node):
         gone.node.delete_pod(gone.name)
