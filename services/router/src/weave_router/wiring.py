@@ -54,6 +54,7 @@ from weave_router.node.problems import Problem
 from weave_router.node.records import STATE_FORMAT, Records, prepare
 from weave_router.reconcile.driver import Echo
 from weave_router.reconcile.policy_fallback import PolicyFallback
+from weave_router.reconcile.withdrawn_peers import WithdrawnPeers
 from weave_router.router import Router
 from weave_router.service.answers.connection_tracer import ConnectionTracer
 from weave_router.service.answers.firewall_reader import FirewallReader
@@ -172,6 +173,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("secrets", inputs.follow_secrets(router.node, secrets))
         may_be_new = partial(new_peer.may_be_new, config)
         supervisor.start("peers", inputs.follow_peers(router.node, gossip, may_be_new))
+        supervisor.start("withdrawn", WithdrawnPeers(config.run_dir, router.node, gossip).run())
         supervisor.start("ring", inputs.follow_ring(router.node, ipam))
         supervisor.start("overlay address", inputs.follow_overlay_address(router.node, ipam))
         repairs = router.sandboxes.repairs
