@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.enforcement.compiler import JUDGED, STAGED
-from weave_npc.core.enforcement.rules import Chain, Rule, goto, jump
+from weave_npc.core.enforcement.rules import ACCEPT, Chain, Rule, goto, jump
 from weave_npc.core.enforcement.table import Element, Holds, Led, Pair, SetKind
 from weave_npc.core.facts import PodKey
 from weave_npc.core.names.lookups import Asker
@@ -78,8 +78,13 @@ def pod_chains(profiles: dict[PodKey, Profile]) -> dict[str, Chain]:
         ):
             first = (Rule((), jump(STAGED)),) if direction in profile.staged else ()
             chains[_pod_chain(name, profile)] = (*first, judged[direction], last)
+        to_node = [Rule((), jump(STAGED))] if Direction.EGRESS in profile.staged else []
         if profile.judges_own_node:
-            chains[_pod_chain(TO_NODE, profile)] = (judged[Direction.EGRESS], egress)
+            to_node += judged[Direction.EGRESS], egress
+        elif to_node:
+            to_node.append(Rule((), ACCEPT))
+        if to_node:
+            chains[_pod_chain(TO_NODE, profile)] = tuple(to_node)
     return chains
 
 
@@ -94,7 +99,7 @@ def fixed_elements(profiles: dict[PodKey, Profile]) -> defaultdict[str, set[Elem
             elements[f"{FROM}{family}"].add(Led(address, _pod_chain(FROM, profile)))
             if profile.is_selected:
                 elements[f"{SELECTED}{family}"].add(address)
-            if profile.judges_own_node:
+            if profile.judges_own_node or Direction.EGRESS in profile.staged:
                 elements[f"{TO_NODE}{family}"].add(Led(address, _pod_chain(TO_NODE, profile)))
     for side, addresses in protected(profiles.values()).items():
         for address in addresses:
