@@ -55,10 +55,15 @@ OPTIONS = {
     # While encryption is turned on or off, a node takes both kinds of packets.
     "changing-encryption": options(encryption=Encryption(DEVICES[:1])),
     "plain-host": options(
-        exposed=False, features=(*RULES, multicast.addition), gateways=GATEWAYS, subnets=SUBNETS
+        exposed=False,
+        is_plain_host=True,
+        features=(*RULES, multicast.addition),
+        gateways=GATEWAYS,
+        subnets=SUBNETS,
     ),
     "launched": options(
         Settings(published_only=True),
+        is_plain_host=True,
         encryption=Encryption(DEVICES[:1], refuses_clear=True, is_process=True),
     ),
     # Shows the order of the features in each chain.
@@ -72,6 +77,7 @@ OPTIONS = {
         features=(*RULES, FAST_PATH, multicast.addition, too_big.addition),
         old=OLD,
         gateways=GATEWAYS,
+        gateway_addresses=of_link("vethwepl1", "10.32.0.7 fd00:32::7"),
         subnets=SUBNETS,
         lan_devices=frozenset({"br0", "eth1"}),
         forwards=frozenset(forwards(HOST_PORTS, ["10.32.0.5", "fd00:32::5"])),

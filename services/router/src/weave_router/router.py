@@ -36,6 +36,7 @@ class Router:
         self.config, self.kernel, self.records, self.monitor = config, kernel, records, monitor
         self.node = node = Node(
             config,
+            is_plain_host=not config.kube_node,
             paths=PeerPaths(config.encryption, config.trusted_subnets),
             on_change=self._on_change,
             on_peers=self._on_peers,

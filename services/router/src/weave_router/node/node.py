@@ -36,6 +36,8 @@ class Node:
     own: OwnPeer = field(default_factory=OwnPeer)
     mesh: Mesh = field(default_factory=Mesh)
     host: HostFacts = field(default_factory=HostFacts)
+    # The host is no node of Kubernetes.
+    is_plain_host: bool = field(default=False, kw_only=True)
     # Only the driver changes it.
     paths: PeerPaths = field(default_factory=PeerPaths)
     data_path: DataPath = field(default_factory=DataPath)
@@ -237,6 +239,7 @@ class Node:
             settings=self.settings,
             tunnel_mtus=self.tunnel_mtus,
             exposed=self.own.exposed,
+            is_plain_host=self.is_plain_host,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             lan_devices=self.host.underlay.lan_devices,

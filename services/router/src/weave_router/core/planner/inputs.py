@@ -67,6 +67,8 @@ class Options:
     settings: Settings = field(default_factory=Settings)
     tunnel_mtus: Mapping[Family, int] = field(default_factory=dict)
     exposed: bool = True
+    # The host is no node of Kubernetes.
+    is_plain_host: bool = False
     old: OldNetwork = field(default_factory=OldNetwork)
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()

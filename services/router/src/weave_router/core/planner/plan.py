@@ -65,6 +65,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
             ruleset.RulesetOptions(
                 settings=options.settings,
                 exposed=options.exposed,
+                is_plain_host=options.is_plain_host,
                 old=options.old,
                 # Needed even if the router cannot add the rule, because an administrator can.
                 mark_forwarded=bool(found.blockers or inputs.refusing),
@@ -75,6 +76,9 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                     trusts=bool(options.settings.trusted_subnets),
                 ),
                 gateways=frozenset((p.link, net) for p in alive if p.open for net in p.behind),
+                gateway_addresses=frozenset(
+                    (p.link, address) for p in alive if p.behind for address in p.addresses
+                ),
                 subnets=subnets,
                 lan_devices=options.lan_devices,
                 smallest_mtu=min([options.mtu, *(p.mtu for p in alive)]),

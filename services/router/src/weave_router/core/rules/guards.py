@@ -11,7 +11,14 @@ from collections.abc import Iterator
 
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import closed_ports, direct_probes, spare_port, tcp_flags, wireguard
+from weave_router.core.rules import (
+    closed_ports,
+    direct_probes,
+    outsiders,
+    spare_port,
+    tcp_flags,
+    wireguard,
+)
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
@@ -140,6 +147,7 @@ def _guard_fwd(options: RulesetOptions) -> list[str]:
         # source. The tunnel's own packets are not forwarded. A process tells them apart by itself.
         *when(is_kernel, drop(f"oifname {encryption.names} udp dport {TUNNEL_PORT}", _FORGED)),
         f"{_TO_MESH_PORTS} jump mesh_fwd",
+        outsiders.FORWARD,
         tcp_flags.FORWARD,
         f"{TO_OUTSIDE} ct status snat jump unrouted",
         Anchor.GUARD_FWD_BEFORE_LEAVING,

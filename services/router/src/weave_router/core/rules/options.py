@@ -20,11 +20,15 @@ class RulesetOptions:
 
     settings: Settings = field(default_factory=Settings)
     exposed: bool = True
+    # The host is no node of Kubernetes.
+    is_plain_host: bool = False
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     old: OldNetwork = field(default_factory=OldNetwork)
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
+    # The same links with the pod's own addresses.
+    gateway_addresses: frozenset[tuple[str, Prefix]] = frozenset()
     # The link of a pod, and a subnet that isolates it.
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
     # Devices that lead to other machines. Any other bridge is a network inside this host.

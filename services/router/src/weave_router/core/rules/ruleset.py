@@ -24,6 +24,7 @@ from weave_router.core.rules import (
     guards,
     origins,
     other_networks,
+    outsiders,
     spare_port,
     subnets,
     tcp_flags,
@@ -75,8 +76,8 @@ SETS: Mapping[str, str] = {
     # Overlay addresses of peers whose tunnels are probed over IPv4.
     "ends4": "type ipv4_addr",
 }
-# Counts packets with a forged source.
-SPOOFED = "spoofed"
+# The first one counts packets with a forged source.
+COUNTERS = "spoofed", outsiders.COUNTER
 # A set whose elements keep the rate that they began with.
 _METER = re.compile(r"update @(\w+) \{[^}\n]* limit rate over ")
 
@@ -104,7 +105,7 @@ def text(options: RulesetOptions) -> str:
     declared |= {name: kind for sets in of_features.values() for name, kind in sets.items()}
     lines = [
         *(f"set {name} {{ {declaration}; }}" for name, declaration in declared.items()),
-        f"counter {SPOOFED} {{ }}",
+        *(f"counter {name} {{ }}" for name in COUNTERS),
         *(line for each in added for line in each.objects),
         *(line for chain in _chains(options, added) for line in chain.lines()),
     ]
@@ -199,6 +200,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *origins.chains(options),
         *spare_port.chains(encryption),
         *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
+        *outsiders.chains(options),
         *guards.chains(options),
         *subnets.chains(options.subnets),
         *other_networks.chains(options),
@@ -211,7 +213,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
 
 def _last_nat(options: RulesetOptions, added: Sequence[Addition]) -> Chain:
     """Masquerades packets from pods to the outside of the universe. Also masquerades packets that
-    enter the overlay from outside, so that the answer returns through the overlay."""
+    `outsiders` lets into the overlay, so that the answer returns through the overlay."""
     masquerade = "masquerade fully-random"
     from_outside = [f"{HEADER[f]} saddr != @universe{f} {masquerade}" for f in Family]
     of_pods = [*(f"jump {name}" for each in added for name in each.before_masquerade), masquerade]
@@ -225,6 +227,7 @@ def _last_nat(options: RulesetOptions, added: Sequence[Addition]) -> Chain:
             for f in Family
             for action in of_pods
         ),
+        *outsiders.behind_gateways(options),
         *(f"oifname {options.encryption.tunnels} {rule}" for rule in from_outside),
         *when(
             not options.settings.no_masq_local, *(f"oifname {PODS} {rule}" for rule in from_outside)

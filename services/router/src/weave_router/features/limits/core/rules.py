@@ -21,7 +21,7 @@ from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMPV6, TO_OUTSIDE, over
 from weave_router.core.rules.options import Addition, RulesetOptions
-from weave_router.core.rules.ruleset import SPOOFED
+from weave_router.core.rules.ruleset import COUNTERS as GUARD_COUNTERS
 from weave_router.core.settings import Settings
 from weave_router.features.limits.core import fragments
 
@@ -64,7 +64,7 @@ SETS: Mapping[str, str] = {
     LIMITED: "type ifname; size 4096; flags dynamic, timeout; timeout 5s",
 }
 # Counters of dropped packets, by reason.
-COUNTERS = (SPOOFED, "fragments", "neighbours", "connections", "joins", "broadcasts")
+COUNTERS = (*GUARD_COUNTERS, "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
 def addition(options: RulesetOptions) -> Addition:
@@ -83,7 +83,7 @@ def addition(options: RulesetOptions) -> Addition:
             Chain("leaving", _leaving(options)),
         ],
         SETS,
-        [f"counter {name} {{ }}" for name in COUNTERS if name != SPOOFED],
+        [f"counter {name} {{ }}" for name in COUNTERS if name not in GUARD_COUNTERS],
     )
 
 
