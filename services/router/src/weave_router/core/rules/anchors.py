@@ -44,5 +44,7 @@ class Anchor(enum.StrEnum):
 
     # Output, in `guards`.
     GUARD_OUT_FIRST = enum.auto()  # multicast
+    # In `users`: packets of processes without root.
+    FROM_USER = enum.auto()  # multicast
     # Postrouting, in `guards`: the first packet of a connection.
     NEW_OUT_FIRST = enum.auto()  # migration

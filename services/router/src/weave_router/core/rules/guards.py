@@ -17,6 +17,7 @@ from weave_router.core.rules import (
     outsiders,
     spare_port,
     tcp_flags,
+    users,
     wireguard,
 )
 from weave_router.core.rules.anchors import Anchor
@@ -200,6 +201,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
     inner = f"oifname {encryption.names} udp dport {TUNNEL_PORT} notrack accept"
     vxlan = f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}"
     return [
+        users.OUTPUT,
         Anchor.GUARD_OUT_FIRST,
         *wireguard.datagrams(encryption, "daddr @peers"),
         *when(encryption.devices, inner),

@@ -29,6 +29,7 @@ from weave_router.core.rules import (
     subnets,
     tcp_flags,
     unmasqueraded,
+    users,
     wireguard,
 )
 from weave_router.core.rules.anchors import Anchor
@@ -201,6 +202,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *spare_port.chains(encryption),
         *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
         *outsiders.chains(options),
+        *users.chains(encryption),
         *guards.chains(options),
         *subnets.chains(options.subnets),
         *other_networks.chains(options),

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family
 from weave_router.core import naming
-from weave_router.core.rules import subnets
+from weave_router.core.rules import subnets, users
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, TO_GROUP, over
@@ -54,6 +54,10 @@ def addition(options: RulesetOptions) -> Addition:
         Anchor.FRAGMENTS_BEFORE_LIMITS: [f"iifgroup != {naming.POD_GROUP} {IS_MARKED} accept"],
         Anchor.GUARD_IN_BEFORE_TUNNELS: when(is_hidden, f"udp dport {PORT} {IS_MARKED} accept"),
         Anchor.GUARD_OUT_FIRST: when(is_hidden, *_outward()),
+        # Copies have no socket.
+        Anchor.FROM_USER: [
+            f"udp dport {PORT} {HEADER[f]} daddr @remote{f} {users.FORGED}" for f in Family
+        ],
     }
     chains = _chains(options.settings, subnets.foreign_scopes(options.subnets))
     return Addition("multicast", rules, chains, SETS)
