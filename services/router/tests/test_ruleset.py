@@ -42,7 +42,7 @@ OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), 
 GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
 SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
 HOST_PORTS = HostPort("tcp", "", 8080, 80), HostPort("sctp", "192.0.2.1", 9, 99)
-options = partial(RulesetOptions, features=RULES)
+options = partial(RulesetOptions, features=RULES, tunnel_mac=bytes.fromhex("021122334455"))
 OPTIONS = {
     "default": options(),
     "wireguard": options(

@@ -10,6 +10,7 @@ enum {
 	IP_SUM = 10,
 	UDP = 20,
 	VXLAN = 28,
+	SOURCE_MAC = 42,
 	PROTOCOL = 48, /* the last field of the Ethernet header */
 	WITH_ID = 0x08,
 	DO_NOT_FRAGMENT = 0x4000,
@@ -34,6 +35,12 @@ bool envelope_is_likely(const uint8_t *packet, const struct ip *ip)
 	return ip->is_v6 && protocol != IP_TCP && protocol != ICMPV6;
 }
 
+bool envelope_is_tagged(const uint8_t *packet)
+{
+	static const uint8_t tag[] = {0x0e, 0xee, 0xee, 0xef};
+	return !memcmp(packet + SOURCE_MAC, tag, sizeof tag);
+}
+
 void envelope_copy(uint8_t *model, const uint8_t *packet)
 {
 	memcpy(model, packet, ENVELOPE);
@@ -46,6 +53,9 @@ void envelope_copy(uint8_t *model, const uint8_t *packet)
 	/* VXLAN over IPv4 needs no checksum (RFC 7348). */
 	put32(model + UDP + 4, 0);
 	put16(model + PROTOCOL, 0);
+	/* The tag is only about this one packet. Peers take any other address. */
+	if (envelope_is_tagged(model))
+		model[SOURCE_MAC] = 0x02;
 }
 
 void envelope_write(uint8_t *start, const uint8_t *model, int length)

@@ -20,6 +20,9 @@ bool envelope_is_here(const uint8_t *packet, int length);
 /* Whether another node may take the packet for one of a tunnel of any family. */
 bool envelope_is_likely(const uint8_t *packet, const struct ip *ip);
 
+/* Whether these headers say that the packet inside is no answer (weave_model/openings.py). */
+bool envelope_is_tagged(const uint8_t *packet);
+
 /* The headers without what differs from packet to packet. The kernel's own packets to a peer are the model. */
 void envelope_copy(uint8_t *model, const uint8_t *packet);
 

@@ -135,7 +135,9 @@ static void take(struct device *device, struct incoming *incoming, struct sessio
 	}
 	struct ip inner;
 	bool is_marked = incoming->ecn == ECN_CONGESTED;
-	if (envelope_is_here(packet, ip.length) && ip_parse(packet + ENVELOPE, ip.length - ENVELOPE, &inner) && skips_vxlan(table, &ip, &inner)) {
+	/* npc must see the tag, so such a packet keeps its headers. */
+	bool is_plain = envelope_is_here(packet, ip.length) && !envelope_is_tagged(packet);
+	if (is_plain && ip_parse(packet + ENVELOPE, ip.length - ENVELOPE, &inner) && skips_vxlan(table, &ip, &inner)) {
 		is_marked |= ip_ecn(packet) == ECN_CONGESTED;
 		packet += ENVELOPE;
 		ip = inner;

@@ -24,6 +24,10 @@ EGRESS_MASK = 0xFF000000
 EGRESS_SETS = "egress"
 # Its default routes have another protocol: f2279f30 would move them into the main table.
 EGRESS_PROTOCOL = 85
+# The table of `planner.detours`, and the value of the bits EGRESS_MASK that selects it.
+DETOUR_TABLE, DETOUR_MARK = EGRESS_TABLES.stop, 0x01000000
+# The routes in all these have EGRESS_PROTOCOL.
+MARKED_TABLES = range(EGRESS_TABLES.start, DETOUR_TABLE + 1)
 # The routing rules of the mode `on` have this preference, or jump to it. It is after the host's.
 LAST_PREFERENCE = 6_784_000
 # The metric of our routes. The kernel chooses these if none is given (IP6_RT_PRIO_USER).
@@ -166,7 +170,7 @@ class Route:
     @property
     def protocol(self) -> int:
         """The number by which the router knows it."""
-        return EGRESS_PROTOCOL if self.table in EGRESS_TABLES else ROUTE_PROTOCOL
+        return EGRESS_PROTOCOL if self.table in MARKED_TABLES else ROUTE_PROTOCOL
 
     def __str__(self) -> str:
         table = "" if self.table == MAIN_TABLE else f" table {self.table}"
@@ -346,15 +350,20 @@ class KernelState:
     def has_egress(self) -> bool:
         """Whether sets or policy rules of the option `egress` are there."""
         has_sets = any(name.startswith(EGRESS_SETS) for name in self.sets)
-        return has_sets or any(rule.mark for rule in self.rules)
+        return has_sets or any(rule.mark not in (0, DETOUR_MARK) for rule in self.rules)
+
+    @property
+    def has_marked_routes(self) -> bool:
+        """Whether one of MARKED_TABLES is in use."""
+        return self.has_egress or any(rule.mark for rule in self.rules)
 
     def without_egress(self) -> KernelState:
-        """The same without the routes and policy rules of the option `egress`."""
-        if not self.has_egress:
+        """The same without the routes and policy rules of the option `egress`, and of detours."""
+        if not self.has_marked_routes:
             return self
         return replace(
             self,
-            routes=frozenset(each for each in self.routes if each.table not in EGRESS_TABLES),
+            routes=frozenset(each for each in self.routes if each.table not in MARKED_TABLES),
             rules=frozenset(each for each in self.rules if not each.mark),
         )
 

@@ -105,6 +105,13 @@ def choose(
     return paths
 
 
+def has_tunnel(route: Path | None, verdict: Verdict | None) -> bool | None:
+    """See `PeerPath.has_tunnel`."""
+    if route is None or route.kind is not PathKind.DIRECT:
+        return True
+    return None if verdict is None or verdict.state is State.UNKNOWN else _is_good(verdict)
+
+
 def own_reach(verdicts: Mapping[PeerName, Verdict], present: Collection[PeerName]) -> Reach | None:
     """What this node publishes. None: too little is known yet.
 

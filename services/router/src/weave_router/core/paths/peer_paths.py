@@ -500,6 +500,7 @@ class PeerPaths:
                 trust=memory.trust,
                 accepts_direct=bool(facts.direct_link(peer)),
                 accepts_fallback_port=endpoint.has_spare_port if endpoint else None,
+                has_tunnel=path_choice.has_tunnel(self._routes.get(name), self.verdicts.get(name)),
             )
             paths[name] = replace(path, health=self._health(options, name, path))
         merged = visit.merged(before, paths)

@@ -146,6 +146,8 @@ class PeerPath:
     # The peer may send without a tunnel, and to the fallback port. None: as found in the kernel.
     accepts_direct: bool = False
     accepts_fallback_port: bool | None = None
+    # Beside a direct path, the tunnel works, too. None: its probes have not told yet.
+    has_tunnel: bool | None = True
     health: Health = field(default=Health(), compare=False)
 
     @property

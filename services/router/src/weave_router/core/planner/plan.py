@@ -15,6 +15,7 @@ from weave_router.core import naming
 from weave_router.core.attach import ports
 from weave_router.core.encryption import Mode
 from weave_router.core.planner import (
+    detours,
     precedence,
     routes,
     sets,
@@ -32,6 +33,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     """The desired state. It depends on `inputs` and `found` alone: the `memo` of earlier plans
     only saves work."""
     memo = memo or Memo()
+    detour_routes, detour_rules = detours.planned(inputs, found, memo)
     found, shares = found.without_egress(), inputs.shares
     # Also of links that are gone: a repair opens the new link without a round.
     subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
@@ -55,8 +57,10 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     return KernelState(
         links=frozenset(devices) | frozenset(ports.link(port) for port in inputs.ports),
         addresses=tunnels.addresses(inputs, devices, found),
-        routes=placed.union(*(each.routes for each in shares)),
-        rules=rules.union(precedence.guards(inputs, found), *(each.rules for each in shares)),
+        routes=placed.union(detour_routes, *(each.routes for each in shares)),
+        rules=rules.union(
+            detour_rules, precedence.guards(inputs, found), *(each.rules for each in shares)
+        ),
         neighbours=neighbours,
         fdb=fdb,
         sysctls=frozenset(switches.wanted(options, found)).union(*(s.sysctls for s in shares)),
@@ -64,6 +68,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
         ruleset=ruleset.text(
             ruleset.RulesetOptions(
                 settings=options.settings,
+                tunnel_mac=naming.tunnel_mac(options.name),
                 exposed=options.exposed,
                 is_plain_host=options.is_plain_host,
                 old=options.old,

@@ -148,6 +148,19 @@ def blocks_by_owner(rings: Mapping[Family, RingView]) -> dict[PeerName, list[Pre
     return {owner: coalesce(blocks) if blocks[1:] else blocks for owner, blocks in owned.items()}
 
 
+def through_tunnel(paths: Paths, peer: PeerName, destination: Prefix) -> Route | None:
+    """A route to a peer by the VXLAN device, also where other packets skip that device."""
+    if (path := paths.get(peer)) is None:
+        return None
+    first = path.route.via or peer
+    if first not in paths or (hop := paths[first].hop) is None:
+        return None
+    is_ipv4 = destination.family is hop.address.family is Family.IPV4
+    via = hop.address if is_ipv4 else naming.tunnel_link_local(first)
+    mtu = path.route.tunnel_mtu if path.route.kind is PathKind.DIRECT else path.route.mtu
+    return Route(destination, link=hop.device, gateway=via, onlink=True, mtu=mtu)
+
+
 def _block_route(inputs: Inputs, paths: Paths, name: PeerName, block: Prefix) -> Route | None:
     path, route, options = paths[name], paths[name].route, inputs.options
     link, source = path.device(block.family, paths), _source(inputs, block)

@@ -14,6 +14,7 @@ from weave_router.core import naming
 from weave_router.core.rules import (
     closed_ports,
     direct_probes,
+    openings,
     outsiders,
     spare_port,
     tcp_flags,
@@ -202,6 +203,7 @@ def _guard_out(options: RulesetOptions) -> list[str]:
     vxlan = f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}"
     return [
         users.OUTPUT,
+        openings.OUTPUT,
         Anchor.GUARD_OUT_FIRST,
         *wireguard.datagrams(encryption, "daddr @peers"),
         *when(encryption.devices, inner),

@@ -19,6 +19,8 @@ class RulesetOptions:
     """Options that change the rules themselves, not the elements of sets."""
 
     settings: Settings = field(default_factory=Settings)
+    # The hardware address of this node's VXLAN devices.
+    tunnel_mac: bytes = bytes(6)
     exposed: bool = True
     # The host is no node of Kubernetes.
     is_plain_host: bool = False

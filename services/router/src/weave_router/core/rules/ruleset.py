@@ -22,6 +22,7 @@ from weave_router.core import state as kernel_state
 from weave_router.core.rules import (
     direct_probes,
     guards,
+    openings,
     origins,
     other_networks,
     outsiders,
@@ -203,6 +204,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
         *outsiders.chains(options),
         *users.chains(encryption),
+        *openings.chains(options),
         *guards.chains(options),
         *subnets.chains(options.subnets),
         *other_networks.chains(options),
@@ -250,8 +252,9 @@ def _marking(encryption: Encryption) -> list[Chain]:
     unmark = [f"meta mark and {MARK:#010x} == {MARK:#010x} {cleared}"]
     return [
         Chain("marks", marks, hook("filter", "forward", MARK_PRIORITY)),
-        # The bit must not stay when the packet enters the tunnel or the rules of another table.
-        Chain("unmark", unmark, hook("filter", "postrouting", 101)),
+        # The bits must not stay when the packet enters the tunnel or the rules of another table.
+        # npc (1) and `users` then give two of them another meaning.
+        Chain("clear_marks", unmark, hook("filter", "postrouting", -1)),
     ]
 
 

@@ -72,7 +72,7 @@ class StateReader:
         all_rules = self._rules()
         found_rules = _present(map(rules.decode, all_rules))
         body, sets = self._table.found()
-        if KernelState(rules=found_rules, sets=sets).has_egress:
+        if KernelState(rules=found_rules, sets=sets).has_marked_routes:
             found_routes += self._dump_families(partial(routes.dump, protocol=EGRESS_PROTOCOL))
         foreigners = self._foreign.found()
         everything = self.links()

@@ -13,8 +13,8 @@ from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import (
     EGRESS_PROTOCOL,
-    EGRESS_TABLES,
     MAIN_TABLE,
+    MARKED_TABLES,
     ROUTE_METRIC,
     ROUTE_PROTOCOL,
     Route,
@@ -266,7 +266,7 @@ def decode(message: Message) -> FoundRoute | None:
 
 def to_route(found: FoundRoute, names: Mapping[int, str]) -> Route | None:
     """A route in the router's own form. None for a route that the router could not have created."""
-    protocol = EGRESS_PROTOCOL if found.table in EGRESS_TABLES else ROUTE_PROTOCOL
+    protocol = EGRESS_PROTOCOL if found.table in MARKED_TABLES else ROUTE_PROTOCOL
     if found.protocol != protocol or found.kind not in _KINDS:
         return None
     kind = RouteKind(found.kind)

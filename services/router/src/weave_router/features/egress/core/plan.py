@@ -14,10 +14,8 @@ from weave_model.egress import Entry
 from weave_model.metadata_services import METADATA_SERVICES
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
-from weave_router.core import naming
 from weave_router.core.planner import routes, sets
 from weave_router.core.planner.inputs import Inputs, Share
-from weave_router.core.planner.peer_path import PathKind
 from weave_router.core.rules.connections import Connection, Masquerade
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.state import EGRESS_TABLES, Element, KernelState, Route, RouteKind, Rule
@@ -335,16 +333,7 @@ def _uses(pods: Selection) -> set[tuple[str, Family]]:
 
 def _route(inputs: Inputs, peer: PeerName, destination: Prefix) -> Route | None:
     """Always through a tunnel: without one, the network would see a pod send to the outside."""
-    paths = inputs.paths or {}
-    if (path := paths.get(peer)) is None:
-        return None
-    first = path.route.via or peer
-    if first not in paths or (hop := paths[first].hop) is None:
-        return None
-    is_ipv4 = destination.family is hop.address.family is Family.IPV4
-    via = hop.address if is_ipv4 else naming.tunnel_link_local(first)
-    mtu = path.route.tunnel_mtu if path.route.kind is PathKind.DIRECT else path.route.mtu
-    return Route(destination, link=hop.device, gateway=via, onlink=True, mtu=mtu)
+    return routes.through_tunnel(inputs.paths or {}, peer, destination)
 
 
 def _with_exits(inputs: Inputs, defaults: Iterable[Route]) -> Iterator[Route]:
