@@ -47,7 +47,7 @@ def guest(shared):
 @pytest.fixture(autouse=True)
 def _closed(whole, guest):
     for node in whole.nodes:
-        node.options(settings=CLOSED, lan_devices=frozenset({"eth0"}))
+        node.options(settings=CLOSED, lan_devices=frozenset({"eth0"}), is_plain_host=True)
 
 
 def arrives(client, server, address, port=7000):

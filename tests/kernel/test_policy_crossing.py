@@ -28,6 +28,7 @@ from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.table import PolicyTable
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.settings import Settings
+from weave_router.core.state import DETOUR_TABLE
 from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
@@ -90,6 +91,7 @@ def policed(nodes, *, is_ipv6):
     with contextlib.ExitStack() as stack:
         ends = []
         for node in nodes:
+            node.options(has_policies=True)
             table = node.netns.call(PolicyTable)
             stack.callback(table.close)
             stack.callback(table.remove)
@@ -419,6 +421,16 @@ def test_direct_path_opens_nothing(ends):
     assert_closed_until_one_admits(ends)
     assert_raw_packets_open_nothing(ends)
     assert ends[0].node.reconcile() == []
+
+
+@pytest.mark.parametrize("is_ipv6", [False])
+def test_router_restores_the_rule_that_leads_into_the_tunnel(ends):
+    use_direct_path(ends)
+    for end in ends:
+        end.node.netns.run("ip", "rule", "delete", "lookup", str(DETOUR_TABLE))
+        end.node.reconcile()
+
+    assert_closed_until_one_admits(ends)
 
 
 def tunnelled(end):

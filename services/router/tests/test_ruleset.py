@@ -51,6 +51,7 @@ OPTIONS = {
     "sleeve": options(
         encryption=Encryption(DEVICES, refuses_clear=True, is_process=True, trusts=True),
         mark_forwarded=True,
+        has_policies=True,
     ),
     # While encryption is turned on or off, a node takes both kinds of packets.
     "changing-encryption": options(encryption=Encryption(DEVICES[:1])),
@@ -76,6 +77,7 @@ OPTIONS = {
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
         features=(*RULES, FAST_PATH, multicast.addition, too_big.addition),
         old=OLD,
+        has_policies=True,
         gateways=GATEWAYS,
         gateway_addresses=of_link("vethwepl1", "10.32.0.7 fd00:32::7"),
         subnets=SUBNETS,

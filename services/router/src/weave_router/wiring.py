@@ -53,6 +53,7 @@ from weave_router.node.feature import Feature
 from weave_router.node.problems import Problem
 from weave_router.node.records import STATE_FORMAT, Records, prepare
 from weave_router.reconcile.driver import Echo
+from weave_router.reconcile.first_policy import FirstPolicy
 from weave_router.reconcile.policy_fallback import PolicyFallback
 from weave_router.reconcile.withdrawn_peers import WithdrawnPeers
 from weave_router.router import Router
@@ -127,6 +128,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("kernel options", options.report(router.node.problems))
         fallback = PolicyFallback(config.run_dir, router.node.problems, monitor)
         supervisor.start("policy fallback", fallback.run())
+        supervisor.start("first policy", FirstPolicy(config.run_dir, router.node).run())
         await router.start()
         server = Server(
             config.socket_path,

@@ -41,8 +41,13 @@ _NAME_BYTES = 16
 
 
 def settled() -> bytes:
-    """The rule that accepts nearly all packets. It comes before `judging` and `noting`."""
-    return expressions.tracking(_CT_LABELS) + has_bits(label_bits(openings.SETTLED_LABEL)) + _ACCEPT
+    """The rule that accepts nearly all packets: those of a settled connection that is not cut.
+
+    It comes before `judging` and `noting`.
+    """
+    both = masked(label_bits(openings.SETTLED_LABEL, expressions.CUT_LABEL))
+    is_settled = compare(_EQUAL, label_bits(openings.SETTLED_LABEL))
+    return expressions.tracking(_CT_LABELS) + both + is_settled + _ACCEPT
 
 
 def judging() -> bytes:

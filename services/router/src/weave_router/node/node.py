@@ -48,6 +48,8 @@ class Node:
     # The wiring lists them.
     features: list[Feature] = field(default_factory=list)
     signals: Signals = field(default_factory=Signals)
+    # A policy protects a pod of this node, or has done so since the router started.
+    has_policies: bool = False
     # True after Reset: the router does nothing any more.
     idle: bool = False
     on_change: Callable[[], None] = lambda: None
@@ -240,6 +242,7 @@ class Node:
             tunnel_mtus=self.tunnel_mtus,
             exposed=self.own.exposed,
             is_plain_host=self.is_plain_host,
+            has_policies=self.has_policies,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             lan_devices=self.host.underlay.lan_devices,

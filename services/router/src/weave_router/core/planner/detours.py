@@ -25,7 +25,7 @@ def planned(
 ) -> tuple[frozenset[Route], frozenset[Rule]]:
     """The routes, and the rule that leads to them. They stay as found while paths are unknown."""
     options = inputs.options
-    if options.is_plain_host or not (options.settings.direct or options.encrypts_by_process):
+    if not options.has_policies or not (options.settings.direct or options.encrypts_by_process):
         return frozenset(), frozenset()
     before = frozenset(route for route in found.routes if route.table == DETOUR_TABLE)
     if inputs.rings is None or (paths := inputs.settled_paths) is None:

@@ -67,8 +67,6 @@ class Options:
     settings: Settings = field(default_factory=Settings)
     tunnel_mtus: Mapping[Family, int] = field(default_factory=dict)
     exposed: bool = True
-    # The host is no node of Kubernetes.
-    is_plain_host: bool = False
     old: OldNetwork = field(default_factory=OldNetwork)
     # Devices that connect the node to other hosts.
     uplinks: tuple[str, ...] = ()
@@ -83,6 +81,10 @@ class Options:
     wireguards: tuple[str, ...] = ()
     # A process does the work of the kernel's WireGuard (services/sleeve).
     encrypts_by_process: bool = False
+    # The host is no node of Kubernetes.
+    is_plain_host: bool = False
+    # A policy protects a pod of this node, or has done so since the router started.
+    has_policies: bool = False
 
 
 @dataclass(frozen=True, slots=True)

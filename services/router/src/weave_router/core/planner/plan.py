@@ -71,6 +71,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                 tunnel_mac=naming.tunnel_mac(options.name),
                 exposed=options.exposed,
                 is_plain_host=options.is_plain_host,
+                has_policies=options.has_policies,
                 old=options.old,
                 # Needed even if the router cannot add the rule, because an administrator can.
                 mark_forwarded=bool(found.blockers or inputs.refusing),

@@ -31,7 +31,7 @@ _GUARDED = f"ct label {openings.GUARDED_LABEL} ct direction original"
 def chains(options: RulesetOptions) -> Iterator[Chain]:
     """The chain that `OUTPUT` leads to, and those of the detour."""
     skips_vxlan = options.settings.direct or options.encryption.is_process
-    has_detours = skips_vxlan and not options.is_plain_host
+    has_detours = skips_vxlan and options.has_policies
     own, tagged = options.tunnel_mac.hex(), openings.tagged(options.tunnel_mac).hex()
     on_detour = f"meta mark and {EGRESS_MASK:#010x} == {DETOUR_MARK:#010x}"
     rules = [

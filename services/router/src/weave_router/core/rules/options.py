@@ -19,18 +19,12 @@ class RulesetOptions:
     """Options that change the rules themselves, not the elements of sets."""
 
     settings: Settings = field(default_factory=Settings)
-    # The hardware address of this node's VXLAN devices.
-    tunnel_mac: bytes = bytes(6)
     exposed: bool = True
-    # The host is no node of Kubernetes.
-    is_plain_host: bool = False
     mark_forwarded: bool = False
     encryption: Encryption = field(default_factory=Encryption)
     old: OldNetwork = field(default_factory=OldNetwork)
     # The link of a pod, and a further network that it may send for.
     gateways: frozenset[tuple[str, Prefix]] = frozenset()
-    # The same links with the pod's own addresses.
-    gateway_addresses: frozenset[tuple[str, Prefix]] = frozenset()
     # The link of a pod, and a subnet that isolates it.
     subnets: frozenset[tuple[str, Prefix]] = frozenset()
     # Devices that lead to other machines. Any other bridge is a network inside this host.
@@ -44,6 +38,14 @@ class RulesetOptions:
     # conntrack takes up TCP connections whose beginning it has missed, as it does by default.
     is_conntrack_loose: bool = True
     features: tuple[FeatureRules, ...] = ()
+    # The hardware address of this node's VXLAN devices.
+    tunnel_mac: bytes = bytes(6)
+    # The host is no node of Kubernetes.
+    is_plain_host: bool = False
+    # A policy protects a pod of this node, or has done so since the router started.
+    has_policies: bool = False
+    # The links of `gateways` with the pod's own addresses.
+    gateway_addresses: frozenset[tuple[str, Prefix]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

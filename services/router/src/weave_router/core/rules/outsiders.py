@@ -20,7 +20,8 @@ from weave_router.core.rules.options import RulesetOptions
 
 # Counts the packets of clients that have only a route to the pods.
 COUNTER = "outsiders"
-FORWARD = f"iifgroup != {naming.POD_GROUP} iifgroup != {naming.TUNNEL_GROUP} jump from_outside"
+_ELSEWHERE = f"iifgroup != {naming.POD_GROUP} iifgroup != {naming.TUNNEL_GROUP}"
+FORWARD = f"{_ELSEWHERE} ct state != established jump from_outside"
 _FORGED = "the source is a node, but the packet comes from outside the cluster"
 _ROUTED = "an outside client reaches pods of other nodes only by a Service or nonMasqueradeCidrs"
 

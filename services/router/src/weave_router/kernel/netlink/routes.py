@@ -12,6 +12,7 @@ from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
 from weave_router.core.state import (
+    DETOUR_TABLE,
     EGRESS_PROTOCOL,
     MAIN_TABLE,
     MARKED_TABLES,
@@ -77,6 +78,9 @@ class FoundRoute:
 
 def add(route: Route, index: int) -> Request:
     """Adds a route. An existing route in its place, even a foreign one, is an error (EEXIST)."""
+    if route.table == DETOUR_TABLE:
+        # The router does not read this table while its rule is missing, and the routes stay.
+        return replace(route, index)
     return _new(route, index, wire.NLM_F_CREATE | wire.NLM_F_EXCL)
 
 
