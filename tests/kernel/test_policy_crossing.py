@@ -439,15 +439,37 @@ def tunnelled(end):
 
 
 @pytest.mark.parametrize("is_ipv6", [False])
-@pytest.mark.parametrize("is_selected", [False, True])
-def test_only_the_first_packet_of_a_selected_pod_leaves_the_direct_path(ends, is_selected):
+@pytest.mark.parametrize("has_policies", [False, True])
+def test_only_a_first_packet_leaves_the_direct_path(ends, has_policies):
     use_direct_path(ends)
-    if is_selected:
-        ends[0].isolate()
+    ends[0].node.options(has_policies=has_policies)
     before = list(map(tunnelled, ends))
 
     assert packets.can_talk_tcp(ends[0].pod.netns, ends[1].pod.netns, ends[1].address)
-    assert list(map(tunnelled, ends)) == [before[0] + is_selected, before[1]]
+    assert list(map(tunnelled, ends)) == [before[0] + has_policies, before[1]]
+
+
+@pytest.mark.parametrize("is_ipv6", [False])
+@pytest.mark.parametrize("mark", [0, 0x4000], ids=["unannounced", "kube-proxy"])
+@pytest.mark.parametrize("had_policies", [False, True])
+def test_masqueraded_flow_keeps_its_device_beside_a_direct_path(ends, mark, had_policies):
+    """The kernel would drop a packet, and give the flow another source."""
+    use_direct_path(ends)
+    node, match = ends[0].node, f"ip daddr 10.96.0.7 meta mark set {mark}"
+    masquerade = "ct status dnat masquerade fully-random"
+    node.foreign(dnat(ends[1].address, "prerouting", match, masquerade=masquerade))
+    sources = set()
+
+    with talking(ends) as talk:
+        talk.targets[0] = "10.96.0.7"
+        for has_policies in (had_policies, True, True):
+            node.options(has_policies=has_policies)
+            talk.send(0)
+            sources.add(source := talk.sockets[1].recvfrom(1)[1])
+            talk.sockets[1].sendto(b"!", source)
+            assert talk.sockets[0].recv(1) == b"!"
+
+    assert len(sources) == 1
 
 
 @pytest.mark.parametrize("is_ipv6", [False])

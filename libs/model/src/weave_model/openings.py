@@ -14,8 +14,6 @@ TAG = bytes.fromhex("0eeeeeef")
 SETTLED_LABEL = 104
 # The policies have admitted a packet of the other end, so it counts as opened by that end.
 TURNED_LABEL = 105
-# A pod that policies select has opened it. Until it is settled, it must not skip the tunnel.
-GUARDED_LABEL = 106
 
 
 def tagged(mac: bytes) -> bytes:

@@ -15,17 +15,12 @@ from collections.abc import Iterator, Mapping
 
 from weave_model import openings
 from weave_model.footprint import FOOTPRINT
-from weave_model.prefix import Family
 from weave_netlink.nftables import Code, big, decide, expression
 from weave_netlink.wire import attribute
-from weave_npc.core.enforcement.local_pods import SELECTED, TO
 from weave_npc.core.enforcement.rules import End
 from weave_npc.core.facts import Protocol
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import compare, has_bits, label_bits, masked, meta, payload
-
-# The hook of `guarding`. A chain of type nat sees only first packets, and none after a DNAT.
-BEFORE_DNAT = 0, -198
 
 _JUDGE, _CROSSED = "crossing", "crossed"
 _NOTE, _ANSWERED, _TURN, _TO_TUNNEL = "unsettled", "answered", "turned", "opening"
@@ -60,18 +55,15 @@ def noting() -> bytes:
     return decide(Code.JUMP, _NOTE)
 
 
-def guarding() -> bytes:
-    """The rule for the first packet of a connection, before the kernel chooses its route."""
-    is_selected = expressions.is_in([End.SOURCE], Family.IPV4, f"{SELECTED}{Family.IPV4}")
-    return is_selected + expressions.set_label(openings.GUARDED_LABEL)
+def chains(ingress: tuple[bytes, ...]) -> Mapping[str, tuple[bytes, ...]]:
+    """The rules of the chains that `judging` and `noting` lead to, by name.
 
-
-def chains() -> Mapping[str, tuple[bytes, ...]]:
-    """The rules of the chains that `judging` and `noting` lead to, by name."""
+    `ingress` are the rules that judge a first packet to a pod.
+    """
     settle = expressions.set_label(openings.SETTLED_LABEL)
     return {
         _JUDGE: tuple(each + decide(Code.GOTO, _CROSSED) for each in _crossed()),
-        _CROSSED: tuple(expressions.led_by(End.DESTINATION, f, f"{TO}{f}") for f in Family),
+        _CROSSED: ingress,
         _NOTE: (
             expressions.is_reply() + decide(Code.GOTO, _ANSWERED),
             # The answers to this node do not pass these hooks, and no policy isolates it.

@@ -24,8 +24,10 @@ OUTPUT = f"meta mark and {openings.MARK:#010x} != 0 {_TO_TUNNEL} jump opening"
 _SOURCE_MAC = "@th,176,48"
 # After each DNAT, and after a reverse path filter of the host.
 _BEFORE_ROUTING = 21
-_SETTLED = f"ct label {openings.SETTLED_LABEL} accept"
-_GUARDED = f"ct label {openings.GUARDED_LABEL} ct direction original"
+# The bit of a connection's label that says that it has begun on a detour.
+_DETOURED_LABEL = 106
+# kube-proxy's request for a masquerade.
+_MASQUERADE_MARK = 0x4000
 
 
 def chains(options: RulesetOptions) -> Iterator[Chain]:
@@ -41,30 +43,33 @@ def chains(options: RulesetOptions) -> Iterator[Chain]:
     ]
     yield Chain("opening", rules)
     if has_detours:
-        to_others = [_SETTLED, "ip daddr @remote4 goto detour"]
-        balanced = [_SETTLED, f"{_GUARDED} ip daddr @remote4 oifname != {PODS} {_detoured()}"]
+        # A masqueraded connection must keep its device, or the kernel ends it.
+        settled = f"ct label {openings.SETTLED_LABEL} ct status & snat == 0 accept"
+        # A pod of this node may have an address in a block of another node.
+        arriving = [settled, f"ip daddr @remote4 fib daddr oifname != {PODS} goto detour"]
+        balanced = [settled, f"ip daddr @remote4 oifname != {PODS} goto detour"]
         yield Chain("detour", _detour())
-        yield Chain("detours", to_others, hook("filter", "prerouting", _BEFORE_ROUTING))
+        yield Chain("detours", arriving, hook("filter", "prerouting", _BEFORE_ROUTING))
         # IPVS sends its packets from there.
         yield Chain("detours_balanced", balanced, hook("route", "output", _BEFORE_ROUTING))
 
 
 def _detour() -> list[str]:
-    from_pod = f"iifgroup {naming.POD_GROUP}"
-    needs_tag = (
-        _GUARDED,
-        f"{from_pod} ct state invalid",
+    """Marks the packets of pods that are no answers. Those of this node probe the direct path."""
+    marked = f"{_without(EGRESS_MASK)} or {DETOUR_MARK:#010x} accept"
+    of_pod = "ip saddr @local4 fib saddr type != local"
+    return [
+        f"ct status snat ct direction original ct label {_DETOURED_LABEL} {marked}",
+        "ct status snat accept",
+        # Such a connection would end with its detour, as after a rollback.
+        f"meta mark and {_MASQUERADE_MARK:#010x} != 0 accept",
+        f"ct direction original {of_pod} ct label set {_DETOURED_LABEL} {marked}",
+        f"ct state invalid {of_pod} {marked}",
         # Fragments above a pod's limit are not tracked.
-        f"{from_pod} ip frag-off & 0x3fff != 0",
+        f"ip frag-off & 0x3fff != 0 {of_pod} {marked}",
         # A relay hands the tag on.
-        f"iifgroup {naming.TUNNEL_GROUP} @ll,48,32 0x{openings.TAG.hex()}",
-    )
-    # A pod of this node may have an address in a block of another node.
-    return [f"{match} fib daddr oifname != {PODS} {_detoured()}" for match in needs_tag]
-
-
-def _detoured() -> str:
-    return f"{_without(EGRESS_MASK)} or {DETOUR_MARK:#010x}"
+        f"iifgroup {naming.TUNNEL_GROUP} @ll,48,32 0x{openings.TAG.hex()} {marked}",
+    ]
 
 
 def _without(bits: int) -> str:
