@@ -250,6 +250,18 @@ def test_allowed_flow_goes_on_when_the_node_of_the_server_forgets_it(ends, first
         assert talk.exchange(first=first) == [ROUNDS, ROUNDS]
 
 
+def test_open_server_reaches_a_silent_client_after_its_node_has_forgotten_them(ends):
+    """The entry on the client's node is not settled, as when npc has just restored it."""
+    ends[0].isolate()
+    with talking(ends) as talk:
+        talk.send(0)
+        ends[1].forget()
+        for _ in range(ROUNDS):
+            talk.send(1)
+
+        assert talk.arrived() == [ROUNDS - 1, 1]
+
+
 @pytest.mark.parametrize("old", [0, 1], ids=["old client", "old server"])
 def test_allowed_flow_loses_nothing_beside_a_node_that_knows_no_tag(isolated, old):
     client, server = isolated

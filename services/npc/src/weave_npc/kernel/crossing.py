@@ -1,9 +1,9 @@
 """Rules that keep two isolated pods from talking by both sending (docs/adr/0034).
 
 Each of the two nodes tracks the flow as opened by its own pod, and takes what arrives for answers.
-So a node tags the packets of a connection until it is *settled*: a true answer has come, or the
-policies have admitted the other end. An apparent answer with the tag is *crossed*, and so is a bare
-SYN. The ingress policies of its destination judge it like a first packet.
+So a node tags what such a pod sends until the connection is *settled*: a true answer has come, or
+the policies have admitted the other end. An apparent answer with the tag is *crossed*, and so is a
+bare SYN. The ingress policies of its destination judge it like a first packet.
 
 The packets of a settled connection pass the first test, and meet none of these rules.
 """
@@ -15,8 +15,10 @@ from collections.abc import Iterator, Mapping
 
 from weave_model import openings
 from weave_model.footprint import FOOTPRINT
+from weave_model.prefix import Family
 from weave_netlink.nftables import Code, big, decide, expression
 from weave_netlink.wire import attribute
+from weave_npc.core.enforcement.local_pods import SELECTED
 from weave_npc.core.enforcement.rules import End
 from weave_npc.core.facts import Protocol
 from weave_npc.kernel import expressions
@@ -27,10 +29,10 @@ _NOTE, _ANSWERED, _TURN, _TO_TUNNEL = "unsettled", "answered", "turned", "openin
 _ACCEPT, _RETURN = decide(Code.ACCEPT), decide(Code.RETURN)
 # linux/netfilter/nf_tables.h
 _LINK, _TRANSPORT = 0, 2
-_MARK, _IIFNAME, _OIFNAME = 3, 6, 7
-_CT_STATE, _CT_LABELS = 0, 13
+_MARK, _OIFNAME = 3, 7
+_CT_STATE, _CT_STATUS, _CT_LABELS = 0, 2, 13
 _EQUAL, _NOT_EQUAL = 0, 1
-_ESTABLISHED = 2
+_ESTABLISHED, _CONFIRMED = 2, 8
 _SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _NAME_BYTES = 16
 
@@ -87,13 +89,15 @@ def _crossed() -> Iterator[bytes]:
 
 
 def _opening() -> Iterator[bytes]:
-    """Packets that are no answers. Other untracked ones may be answers that this node hands on."""
+    """The packets that get the tag, unless they are answers."""
     # These include invalid packets, such as an echo reply without a request.
-    yield meta(_IIFNAME) + compare(_EQUAL, FOOTPRINT.pod_link_prefix.encode())
+    yield from (expressions.is_in([End.SOURCE], each, f"{SELECTED}{each}") for each in Family)
     # A relay hands the tag on.
     yield _is_tagged()
-    # IPVS or a NodePort has translated these. The probes of this node stay as they are.
-    yield expressions.is_sent_by(End.SOURCE) + _is_foreign()
+    # Any other sender admits everything, so its later packets may pass for answers. They are such
+    # if conntrack has forgotten the connection. The probes of this node stay as they are.
+    is_first = masked(_native(_CONFIRMED)) + compare(_EQUAL, _native(0))
+    yield expressions.tracking(_CT_STATUS) + is_first + _is_foreign()
 
 
 def _is_tagged() -> bytes:

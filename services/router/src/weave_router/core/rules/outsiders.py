@@ -2,7 +2,7 @@
 
 A packet from outside can enter a tunnel only with an address that the other node accepts, and that
 leads the answer back. Policies take the overlay address for the node. So a client gets it only
-after a DNAT, as from kube-proxy or a host port. The clients of a gateway pod get that pod's address.
+after a DNAT, as from kube-proxy or a host port. The clients of a gateway pod get its address.
 
 The rules are in the forward hook. So they come before each masquerade of the host, such as that of
 Docker, and they do not see the packets that IPVS has translated.
