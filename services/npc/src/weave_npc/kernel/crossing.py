@@ -37,14 +37,14 @@ _SYN, _RST, _ACK = 0x02, 0x04, 0x10
 _NAME_BYTES = 16
 
 
-def settled() -> bytes:
+def settled(*unless: int) -> bytes:
     """The rule that accepts nearly all packets: those of a settled connection that is not cut.
 
-    It comes before `judging` and `noting`.
+    It comes before `judging` and `noting`. `unless` are further labels that later rules must see.
     """
-    both = masked(label_bits(openings.SETTLED_LABEL, expressions.CUT_LABEL))
+    tested = masked(label_bits(openings.SETTLED_LABEL, expressions.CUT_LABEL, *unless))
     is_settled = compare(_EQUAL, label_bits(openings.SETTLED_LABEL))
-    return expressions.tracking(_CT_LABELS) + both + is_settled + _ACCEPT
+    return expressions.tracking(_CT_LABELS) + tested + is_settled + _ACCEPT
 
 
 def judging() -> bytes:
