@@ -179,7 +179,7 @@ def test_attached_namespaces_are_addresses_for_policies(cluster, n1, hook):
 @FAMILIES
 def test_only_a_chosen_pod_sends_for_another_network(cluster, n1, web, hook, family):
     behind, near, far = BEHIND[family], web.addresses[family], hook.addresses[family]
-    allow(cluster, blocks(*NODES))
+    allow(cluster, [{"podSelector": app("vpn")}])
 
     def gateway(name):
         pod = cluster.add_pod("n1", f"{name}-{family}", name)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from itertools import starmap
 from typing import NamedTuple
 
+from weave_model.openings import TURNED_LABEL
 from weave_netlink import wire
 from weave_netlink.wire import Request
 
@@ -170,7 +171,8 @@ class GroupReader:
         state, labels = found.get(_STATE, b""), found.get(_LABELS, b"")
         key, reverse = layout.common(message), None
         is_known = int.from_bytes(labels, "little") >> KNOWN_SENDER_LABEL & 1
-        if is_known and ends.protocol != _TCP_NUMBER:
+        is_turned = int.from_bytes(labels, "little") >> TURNED_LABEL & 1
+        if is_turned or (is_known and ends.protocol != _TCP_NUMBER):
             key, ends = (message,), _reversed(ends, there.source_port)
         # Only a client sends to a Service.
         elif _is_picked_up(state) and not is_known and asked == (ends.destination, ends.port):

@@ -28,7 +28,7 @@ from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, STAGED
 from weave_npc.core.enforcement.local_pods import FROM, TO, TO_NODE, protected_set
 from weave_npc.core.enforcement.rules import End, MidStream
 from weave_npc.core.policies.policy import Direction
-from weave_npc.kernel import blocked, expressions, lost_rules, seal
+from weave_npc.kernel import blocked, crossing, expressions, lost_rules, seal
 from weave_npc.kernel.expressions import ADDRESS
 
 CUT, _LABELLED = "cut", "labelled"
@@ -98,23 +98,25 @@ def chains(old_ranges: tuple[Prefix, ...] = ()) -> Mapping[str, BaseChain]:
         () if old_ranges else (expressions.is_tunnel_packet(leaves=leaves) + _ACCEPT,)
         for leaves in (True, False)
     )
+    settled = crossing.settled(KNOWN_SENDER_LABEL)
+    forwarded = *exempt, noted, settled, labelled, crossing.judging(), known, lost, *sources
+    leaving = crossing.settled(), *outer_out, crossing.noting(), known, late, *targets
     found = {
         LATE: BaseChain(tuple(_late()), purpose=_IS_LATE),
         WITHDRAWN: BaseChain(tuple(_withdrawn())),
         seal.CHAIN: BaseChain((seal.rule(),)),
         STAGED: BaseChain(tuple(_staged())),
         _LABELLED: BaseChain((lost_rules.noting_reversed(), cut), purpose=_IS_CUT),
-        "forward": BaseChain(
-            (*exempt, noted, labelled, known, lost, *sources), (_FORWARD, _SOURCE)
-        ),
+        "forward": BaseChain(forwarded, (_FORWARD, _SOURCE)),
         "output": BaseChain(
             (noted_here, known, seal.trigger(), lost_here, *sources), (_OUTPUT, _SOURCE)
         ),
-        "to-pods": BaseChain((known, *outer_out, late, *targets), BEFORE_PODS),
+        "to-pods": BaseChain(leaving, BEFORE_PODS),
         "to-this-node": BaseChain((noted_here, cut), (_INPUT, _SOURCE), _IS_CUT),
         "to-programs": BaseChain((*outer_in, known, lost, *to_node), BEFORE_PROGRAMS),
     }
     found |= {name: BaseChain(rules) for name, rules in blocked.chains().items()}
+    found |= {name: BaseChain(rules) for name, rules in crossing.chains(targets).items()}
     found |= {name: BaseChain(r, purpose=why) for name, (r, why) in lost_rules.chains().items()}
     # Only the maps lead there. The hooks of a deleted table run on for a moment with empty maps.
     for each in Direction:
