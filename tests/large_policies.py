@@ -13,7 +13,7 @@ PORT = 80
 FIRST_PORT = 1000
 
 
-def labels(number):
+def labels(number: int) -> dict[str, str]:
     return {"app": f"app-{number % 200}", "pod": f"pod-{number}"}
 
 

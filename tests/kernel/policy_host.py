@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import socket
 import struct
 from collections.abc import Iterable, Iterator
 
 from tests.kernel.namespaces import Netns, join, netns
 from tests.kernel.packets import frame, ipv4_packet, packet_socket
+from weave_netlink.nftables import Kind, Messages, big
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_netlink.wire import parse_attributes, text
 
 _MAC_IN = bytes.fromhex("0a0000000001")
 _MAC_OUT = "0a:00:00:00:00:02"
@@ -88,11 +90,11 @@ class PolicyHost:
         self.wire.send(self.framed(packet))
 
     def _passed(self) -> int:
-        listed = json.loads(
-            self.space.run("nft", "-j", "list", "counters", "table", "inet", "witness")
-        )
-        [found] = [item["counter"] for item in listed["nftables"] if "counter" in item]
-        return int(found["packets"])
+        """nft would read all tables first, which takes seconds with large policies."""
+        request = Messages("witness").dump(Kind.GET_OBJECT, text(2, "passed"), big(3, 1))
+        with self.space.call(lambda: NetlinkSocket(NETLINK_NETFILTER)) as kernel:
+            counter = parse_attributes(kernel.get(request).payload, 4)[4]
+        return int.from_bytes(parse_attributes(counter)[2], "big")
 
 
 @contextlib.contextmanager

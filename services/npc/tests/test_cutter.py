@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 
 from services.npc.tests.core.clusters import as_flow
+from tests import large_policies
 from weave_model.prefix import Prefix
 from weave_netlink.conntrack import Ends, Group
 from weave_npc.core.enforcement.enforcement import Enforcement
@@ -175,3 +176,30 @@ def test_next_owner_of_an_address_is_judged_without_a_delay(enforcement, is_next
         event()
 
     assert RUNNING.flow.source in enforcement.take_doubtful()
+
+
+async def test_slow_verdicts_of_one_namespace_delay_no_cut_of_another(enforcement):
+    tenant, address = PodKey("tenant", "p"), Prefix.parse("10.1.0.2")
+    enforcement.put_pod(Pod(tenant))
+    enforcement.admit(tenant, (address,))
+    for number, spec in enumerate(large_policies.small_policies(2000, None)):
+        raw = {"metadata": {"namespace": "tenant", "name": f"p{number}"}, "spec": spec}
+        enforcement.put_policy(parse_network_policy(raw).policy)
+    enforcement.put_policy(CLOSED)
+    enforcement.take_change()
+    slow = [replace(RUNNING, flow=as_flow("192.0.2.7", "10.1.0.2", "TCP", n)) for n in range(100)]
+    from_tenant = replace(RUNNING, flow=as_flow("10.1.0.2", "10.1.0.1", "TCP", 80))
+    marked = []
+
+    class Many(OneGroup):
+        def involving(self, addresses):
+            yield [*slow, from_tenant]
+
+        def mark(self, cut, healed):
+            marked.extend(cut)
+
+    async with running(enforcement, Many()) as cutter:
+        cutter.request({ADDRESS, address})
+        await eventually(lambda: len(marked) == len(slow) + 1)
+
+    assert marked.index(from_tenant) < len(slow)

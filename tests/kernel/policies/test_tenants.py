@@ -48,7 +48,7 @@ CASES = (
     (large.empty_rules, 500_000, "it has more than 10,000 rules"),
     (large.set_for_each_selector, 2000, "too many addresses and ports"),
     (large.list_for_each_port, 5000, "too many lists"),
-    (large.wide_subjects, 6000, "too many rules"),
+    (large.wide_subjects, 3600, "too many rules"),
     (large.long_lists, 20, "its namespace has more than 8 MiB"),
 )
 
@@ -124,6 +124,9 @@ async def try_case(scene, number, specs, expected):
 
     status = await scene.settled(len(specs) + 2)
 
+    # npc explains each of these drops.
+    for port in range(100, 300):
+        scene.host.send_first(STRANGER[4], TARGET[4], "TCP", port)
     await scene.turn_quiet_policy(len(specs) + 1)
     for family, stranger in STRANGER.items():
         assert scene.passes(stranger, OWN_PORT), "the tenant's small policy has failed"

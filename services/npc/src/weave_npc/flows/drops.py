@@ -11,8 +11,10 @@ import time
 from collections import Counter, defaultdict, deque
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 
 from weave_model.groups import is_group
+from weave_npc.cluster.allowance import Allowance
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.policies.policy import Direction, PolicyRef
 from weave_npc.core.verdicts import explain
@@ -27,6 +29,9 @@ from weave_runtime.tasks.readers import keep_reading
 # A watcher that does not read loses the oldest.
 _WAITING = 1000
 _LATEST = 100
+# For the explanations of a namespace with very many policies.
+_SHARE_OF_TIME = 0.05
+_NO_TIME = "npc has had no time to find the policy; `weave policy explain` names it"
 
 log = logging.getLogger(__name__)
 
@@ -65,6 +70,7 @@ class Drops:
         self._enforcement = enforcement
         self._world = enforcement.world
         self._open_log = open_log
+        self._allowance = Allowance(_SHARE_OF_TIME)
         self._watchers: set[asyncio.Queue[Blocked]] = set()
         self.latest: deque[Blocked] = deque(maxlen=_LATEST)
         self.blocked = BlockedCounts(
@@ -113,7 +119,7 @@ class Drops:
                 self.on_lost(drop)
                 continue
             if drop.direction is None:
-                self._ask_staged(drop.flow)
+                self._in_time(drop.flow, partial(self._ask_staged, drop.flow))
                 continue
             self.blocked.has_news.set()
             blocked = self.explain(drop)
@@ -123,13 +129,14 @@ class Drops:
     def tell_reset(self, flow: Flow, doubt: str) -> None:
         """Reports the reset of a forgotten connection. `doubt` is the reason if it is allowed."""
         local = self._enforcement.local_pods()
-        denials = (e for e in decide(self._world, flow, local).judgements if not e.allowed)
-        if denial := next(denials, None):
-            blocked = self._in_words(flow, denial)
-        else:
-            direction = Direction.INGRESS if flow.destination in local else Direction.EGRESS
-            connection = explain.flow_text(self._world, flow)
-            blocked = Blocked(time.time(), flow, direction, connection, doubt, "")
+        direction = Direction.INGRESS if flow.destination in local else Direction.EGRESS
+
+        def find() -> Blocked:
+            denials = (e for e in decide(self._world, flow, local).judgements if not e.allowed)
+            denial = next(denials, None)
+            return self._in_words(flow, denial) if denial else self._plain(flow, direction, doubt)
+
+        blocked = self._in_time(flow, find) or self._plain(flow, direction, _NO_TIME)
         reason = f"reset: conntrack has forgotten the connection; {blocked.reason}"
         blocked = replace(blocked, reason=reason)
         log.info("blocked: %s", blocked)
@@ -157,16 +164,36 @@ class Drops:
 
     def explain(self, drop: Drop) -> Blocked:
         """Why the present policies block it."""
+        found = self._in_time(drop.flow, partial(self._explain, drop))
+        return found or self._plain(
+            drop.flow, drop.direction, f"{drop.direction} denied; {_NO_TIME}"
+        )
+
+    def _in_time(self, flow: Flow, work: Callable[[], Blocked | None]) -> Blocked | None:
+        """Does the work, unless the namespace of an end has no time left."""
+        pods = (*self._world.pods_at(flow.source), *self._world.pods_at(flow.destination))
+        namespaces = {pod.key.namespace for pod in pods}
+        if not all(map(self._allowance.has, namespaces)):
+            return None
+        with self._allowance.spending(namespaces):
+            return work()
+
+    def _explain(self, drop: Drop) -> Blocked:
         for judgement in decide(self._world, drop.flow).judgements:
             if judgement.direction is drop.direction and not judgement.allowed:
                 return self._in_words(drop.flow, judgement)
         # Something changed between the packet and its message.
-        connection = explain.flow_text(self._world, drop.flow)
         reason = f"{drop.direction} denied before a policy changed or a pod became known"
         if drop.direction is Direction.INGRESS and is_group(drop.flow.destination):
             reason = "ingress denied for a member of the group; `weave why` names it"
-        direction, domain = str(drop.direction), explain.looked_up(self._world, drop.flow)
-        return Blocked(time.time(), drop.flow, direction, connection, reason, "", domain=domain)
+        return self._plain(drop.flow, drop.direction, reason)
+
+    def _plain(self, flow: Flow, direction: Direction | None, reason: str) -> Blocked:
+        connection, domain = (
+            explain.flow_text(self._world, flow),
+            explain.looked_up(self._world, flow),
+        )
+        return Blocked(time.time(), flow, str(direction), connection, reason, "", domain=domain)
 
     def _in_words(self, flow: Flow, judgement: Judgement, *, is_staged: bool = False) -> Blocked:
         near = explain.nearest(self._world, flow, judgement)

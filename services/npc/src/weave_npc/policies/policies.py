@@ -28,8 +28,6 @@ class Problem(NamedTuple):
     api_version: str = ""
     # It depends on pods, of which other nodes may not know.
     is_futile: bool = False
-    # This node has refused the policy. Other nodes may enforce it.
-    is_of_node: bool = False
 
 
 class Policies:
@@ -121,9 +119,7 @@ class Policies:
             return
         known, refusal = self.problems.pop(ref, None), self._enforcement.refusals.problem(ref)
         if texts := (*filter(None, [refusal]), *written.texts, *self._futile.get(ref, ())):
-            self.problems[ref] = Problem(
-                written.about, texts, is_futile=ref in self._futile, is_of_node=bool(refusal)
-            )
+            self.problems[ref] = Problem(written.about, texts, is_futile=ref in self._futile)
             if known is None or known.texts != texts:
                 log.warning("%s is not enforced as written: %s", ref, "; ".join(texts))
         if known or texts:

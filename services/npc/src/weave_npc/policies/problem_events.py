@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from weave_npc.cluster.events import EventWriter, Notice
 from weave_npc.core.cluster.world import World
-from weave_npc.core.policies.policy import PolicyRef
+from weave_npc.core.policies.policy import REFUSED, PolicyRef
 from weave_npc.core.teller import is_teller
 from weave_npc.policies.policies import Policies, Problem
 
@@ -50,7 +50,9 @@ async def tell_problems(
                     continue
                 if is_teller(node, nodes, str(ref)):
                     events.tell(_notice(problem))
-                elif problem.is_of_node or (problem.is_futile and not knows_all_pods()):
+                elif problem.texts[0].startswith(REFUSED) or (
+                    problem.is_futile and not knows_all_pods()
+                ):
                     later[ref] = None
                     has_later.set()
             told = listed

@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Collection, Iterable
+from collections.abc import AsyncGenerator, Callable, Collection, Hashable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
+from itertools import islice
 from typing import NamedTuple
 
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
+from weave_npc.cluster.allowance import Allowance
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.verdicts.verdict import decide
 from weave_npc.kernel.connections import Alike, Connections
 from weave_runtime.tasks.retried import Retried
 
@@ -25,6 +26,9 @@ RETRY_S = 1.0
 # Pods come and go all the time, so their addresses are collected. Twice this time is well within
 # the quarantine of an address.
 REASSIGNED_S = 5.0
+# For the verdicts of a namespace with very many policies.
+_SHARE_OF_TIME = 0.5
+_RETRIED = 200
 
 log = logging.getLogger(__name__)
 
@@ -54,6 +58,9 @@ class Cutter:
         self._doubtful: set[Prefix] = set()
         # Ends of connections that were marked for a change that the writer had not taken yet.
         self._early: set[Prefix] = set()
+        self._allowance = Allowance(_SHARE_OF_TIME)
+        # Connections whose pods had no time left for a verdict. A later look finds them again.
+        self._postponed: dict[Hashable, Alike] = {}
         self._reading = asyncio.Lock()
         self._opened: tuple[ThreadPoolExecutor, Connections] | None = None
         self.cut = 0
@@ -124,7 +131,7 @@ class Cutter:
         cut_before, allowed = self.cut, 0
         is_early, marked = False, set[Prefix]()
         try:
-            async with aclosing(self.involving(addresses)) as parts:
+            async with aclosing(self._due(addresses)) as parts:
                 async for found in parts:
                     is_early |= self._enforcement.is_changing
                     cut, healed, unlabelled, unclear = self._sort(found)
@@ -143,10 +150,21 @@ class Cutter:
         # Such a change may be undone before it comes into the kernel.
         self._early = self._early | marked if is_early else set()
         self.request(self._early)
+        if self._postponed:
+            self._wanted.set()
         if self.cut > cut_before or allowed:
             told = {"cut": self.cut - cut_before, "allowed": allowed}
             log.info("connections judged again", extra=told)
         return True
+
+    async def _due(self, addresses: Collection[Prefix]) -> AsyncGenerator[list[Alike], None]:
+        """The connections of these addresses, and then some of those that were postponed."""
+        if addresses:
+            async with aclosing(self.involving(addresses)) as parts:
+                async for found in parts:
+                    yield found
+        if self._postponed:
+            yield [self._postponed.pop(key) for key in list(islice(self._postponed, _RETRIED))]
 
     def _forget_cuts(self, judged: set[Prefix]) -> None:
         """`_sort` notes those again that still exist."""
@@ -161,8 +179,13 @@ class Cutter:
         world, local = self._enforcement.world, self._enforcement.local_pods()
         kinds = _Sorted([], [], [], [])
         for alike in found:
-            is_allowed = decide(world, alike.flow, local).allowed
-            if alike.reverse and decide(world, alike.reverse, local).allowed is not is_allowed:
+            is_allowed = is_reverse = self._allowance.allows(world, alike.flow, local)
+            if alike.reverse and is_allowed is not None:
+                is_reverse = self._allowance.allows(world, alike.reverse, local)
+            if is_allowed is None or is_reverse is None:
+                self._postponed[alike.flow, alike.is_cut, alike.group.handles[0]] = alike
+                continue
+            if is_reverse is not is_allowed:
                 kinds.unclear.append(alike)
                 continue
             if is_allowed and not alike.is_judged(local):

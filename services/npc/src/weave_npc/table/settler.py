@@ -10,10 +10,11 @@ from typing import Protocol
 
 from weave_model.prefix import Prefix
 from weave_netlink.conntrack import Direction
+from weave_npc.cluster.allowance import Allowance
 from weave_npc.core import facts
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.verdicts.roles import Party, is_client
-from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel import lost_rules, seal
 from weave_npc.kernel.drop_log import Lost, opened_by
 from weave_npc.kernel.expressions import PROTOCOLS
@@ -28,6 +29,8 @@ _ROUND = 128
 _MOST_SOURCES, _MOST_OF_SOURCE = 1024, 2048
 _REMEMBERED = 1024
 _AGAIN_S = 1.0
+# For the verdicts of a namespace with very many policies.
+_SHARE_OF_TIME = 0.25
 _TCP = PROTOCOLS[facts.Protocol.TCP]
 _UNCLEAR = "its server is not known, and policies forbid the other direction"
 _UNJUDGED = "npc has not judged it in time"
@@ -61,6 +64,7 @@ class Settler:
         reports.on_lost = self._hear
         self._waiting: dict[bytes, dict[Direction, None]] = {}
         self._news = asyncio.Event()
+        self._allowance = Allowance(_SHARE_OF_TIME)
         # The connection of each segment that gets a reset, as its client has opened it.
         self._ended: dict[Direction, Flow] = {}
         self._counted = 0
@@ -117,12 +121,17 @@ class Settler:
         listening = await ends.listening({p for e in segments for p in self._doubted(e, local)})
         # Nothing waits from a verdict to its entry, so the cutter finds it after each later change.
         answers = (each.back for each in packets if each.protocol != _TCP)
-        entries = {each: self._allows(each, local) for each in answers}
+        entries = {e: found for e in answers if (found := self._allows(e, local)) is not None}
         clients, ended = [], []
         for segment in segments:
             opening, is_sure = _opening(segment, listening)
             is_allowed = self._allows(opening, local)
-            if not is_allowed or not (is_sure or self._allows(opening.back, local)):
+            if is_allowed and not is_sure:
+                is_allowed = self._allows(opening.back, local)
+            if is_allowed is None:
+                # The kernel reports the next repetition.
+                continue
+            if not is_allowed:
                 ended.append(segment)
                 self._remember(segment, opened_by(opening))
             elif opening == segment:
@@ -147,9 +156,9 @@ class Settler:
                 if opened_by(each).destination in local:
                     yield each.destination, each.destination_port
 
-    def _allows(self, opening: Direction, local: Local) -> bool:
+    def _allows(self, opening: Direction, local: Local) -> bool | None:
         flow = replace(opened_by(opening), is_running=True)
-        return decide(self._enforcement.world, flow, local).allowed
+        return self._allowance.allows(self._enforcement.world, flow, local)
 
     def _remember(self, segment: Direction, flow: Flow) -> None:
         self._ended[segment] = flow
