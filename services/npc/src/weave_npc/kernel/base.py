@@ -5,7 +5,7 @@
 | forward     | from a pod                                                                         |
 | output      | from a program of the host that forwards for pods, such as IPVS or a proxy         |
 | postrouting | to a pod; addresses are not masqueraded yet                                        |
-| input       | from a pod to its own node, for ClusterNetworkPolicies and strict egress           |
+| input       | from a pod to its own node                                                         |
 
 `lost_rules` has the chains for connections that the kernel has lost track of. The node itself
 always reaches its pods. Established connections pass first, unless they are marked as cut, because

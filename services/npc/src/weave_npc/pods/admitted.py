@@ -11,6 +11,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.facts import PodKey
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.interfaces import Admitted
+from weave_npc.core.sharing import shared_labels
 from weave_runtime.lifecycle.boot import current_boot_id
 from weave_runtime.store import Format, Store, unreadable
 from weave_runtime.tasks.retried import Retried
@@ -88,7 +89,7 @@ def encode(admitted: Admitted, boot: str) -> bytes:
         "pod": list(admitted.pod),
         "uid": admitted.uid,
         "addresses": list(map(str, admitted.addresses)),
-        "labels": admitted.labels,
+        "labels": dict(admitted.labels.items()),
     }
     return json.dumps(value).encode()
 
@@ -102,4 +103,5 @@ def decode(value: bytes) -> Admitted:
     """Reads the value of an entry."""
     found = json.loads(value)
     addresses = tuple(map(Prefix.parse, found["addresses"]))
-    return Admitted(PodKey(*found["pod"]), found["uid"], addresses, dict(found["labels"]))
+    labels = shared_labels(tuple(sorted(dict(found["labels"]).items())))
+    return Admitted(PodKey(*found["pod"]), found["uid"], addresses, labels)

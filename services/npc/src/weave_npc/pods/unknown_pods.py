@@ -39,7 +39,7 @@ class UnknownPods:
         key = PodKey(workload.namespace, workload.name)
         away = None if self._find(key, workload) else await self._fetch(interface, key)
         if pod := self._find(key, workload):
-            return Admitted(key, pod.uid, addresses, dict(pod.labels))
+            return Admitted(key, pod.uid, addresses, pod.labels)
         if away is None:
             raise NotReady(f"the API server does not know the pod {key} with uid {workload.uid}")
         return Admitted(self._without_api(key, away), workload.uid, addresses, {})

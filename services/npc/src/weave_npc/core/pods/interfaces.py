@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import PodKey
+from weave_npc.core.facts import Labels, PodKey
 
 
 class Admitted(NamedTuple):
@@ -15,7 +15,7 @@ class Admitted(NamedTuple):
     pod: PodKey
     uid: str
     addresses: tuple[Prefix, ...]
-    labels: dict[str, str]
+    labels: Labels
 
 
 class Interfaces:

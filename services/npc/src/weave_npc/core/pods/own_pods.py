@@ -135,7 +135,7 @@ class OwnPods:
         tenants can write the one of a static pod."""
         for key, each in self.interfaces.of(*_aliases(name)).items():
             if pod and (each.uid == pod.uid or (each.pod != name and not each.uid)):
-                self._put(key, Admitted(name, pod.uid, each.addresses, dict(pod.labels)))
+                self._put(key, Admitted(name, pod.uid, each.addresses, pod.labels))
             elif key.network == _FOUND:
                 # No DEL would come. Another pod may have waited for the addresses.
                 self._put(key, None)
@@ -146,7 +146,7 @@ class OwnPods:
         addresses = without(pod.addresses, self.lost.get(identity(pod), ()))
         if addresses and not self.interfaces.of(*addresses):
             key = AttachmentKey(_FOUND, ContainerId(f"{name.namespace}.{name.name}"), "eth0")
-            self._put(key, Admitted(name, pod.uid, addresses, dict(pod.labels)))
+            self._put(key, Admitted(name, pod.uid, addresses, pod.labels))
 
     def _publish(self, name: PodKey, pod: Pod | None) -> None:
         own = (each for each in self.interfaces.of(name).values() if pod and each.uid == pod.uid)
