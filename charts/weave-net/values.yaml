@@ -37,7 +37,7 @@ ipam:
 mtu: 0
 # Keeps the source address of clients outside the cluster if they reach a pod through its own node.
 noMasqLocal: true
-# Networks outside the cluster that have a route to the pods. Packets to and from them keep their addresses. See docs/firewalls.md.
+# Networks outside the cluster that have a route to the pods, such as routed load balancers. Only these reach pods through another node, and packets to and from them keep their addresses. See docs/firewalls.md.
 nonMasqueradeCidrs: []
 # Pods that may send from further networks: a list of `namespace`, `name` (`*` matches any text) and `networks`. See docs/network-policy.md.
 gatewayPods: []
