@@ -190,6 +190,27 @@ def test_egress_policies_see_the_group(made: Cluster, source: Pod, pods: list[Po
     wait_until(lambda: "egress denied" in shy.node.exec(why).stdout)
 
     assert_groups_work(shy, pods, ["239.2.0.1"])
+    assert_reaches_no_group(shy, source, pods)
+
+
+def test_deny_rule_with_a_named_port_closes_all_groups(made, source, pods):
+    api, muted = "/apis/policy.networking.k8s.io", made.add_pod("n1", "muted", "muted")
+    subject = {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "muted"}}}
+    deny = {"action": "Deny", "to": [{"namespaces": {}}]}
+    deny["protocols"] = [{"destinationNamedPort": "news"}]
+    spec = {"tier": "Admin", "priority": 1, "subject": {"pods": subject}, "egress": [deny]}
+    assert_groups_work(muted, pods, ["239.2.0.2"])
+
+    made.request("POST", api, {"metadata": {"name": "v1beta1"}})
+    item = {"metadata": {"name": "mute"}, "spec": spec}
+    made.request("POST", f"{api}/v1beta1/clusternetworkpolicies", item)
+
+    why = ["weave", "why", "default/muted", BROADCAST, str(PORT)]
+    wait_until(lambda: "egress denied by rule 1" in muted.node.exec(why).stdout)
+    assert_reaches_no_group(muted, source, pods)
+
+
+def assert_reaches_no_group(shy, source, pods):
     for group in new_groups():
         with (
             GroupSocket(source, group) as free,
