@@ -7,7 +7,7 @@ import struct
 import pytest
 
 from tests.kernel.packets import ipv4_packet
-from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, OTHER, WEB, admit
+from tests.kernel.policies.rig import CLOSED, DB, FROM_WEB, HOST, OTHER, WEB, admit
 from tests.kernel.policies.test_gaps import ACK, DB6, OTHER6, SERVICES, arrives, host, load
 from tests.kernel.policy_host import first_packet
 from weave_netlink import policy_table
@@ -101,7 +101,7 @@ async def test_each_reset_is_counted_also_while_npc_is_down(rig, db, web, other)
     segment = first_packet(other, db, "TCP", 40000, 80, ACK)
     async with rig.service() as made:
         await admit(made, "db", db)
-        await eventually(lambda: rig.host.arrives(segment) or made.drops.resets)
+        await eventually(lambda: rig.host.arrives(segment) or made.drops.latest)
         [*_, told] = made.drops.latest
         rig.host.count_arriving([segment])
         before = int(rig.host.space.run("nft", "list counter inet weave-npc resets").split()[8])
@@ -156,3 +156,49 @@ async def test_withdrawn_address_passes_no_deny_rule_and_no_named_port(rig, db, 
         for peer, is_open in ((web, True), (other, False)):
             assert await rig.passes(peer, db) is is_open
             assert await rig.passes(db, peer) is is_open
+
+
+@pytest.mark.parametrize(
+    ("db", "far"), [(DB, "203.0.113.9"), (DB6, "2001:db8::9"), (DB, HOST[0])], ids=str
+)
+async def test_isolated_pod_sends_nothing_out_by_playing_a_server(rig, db, far):
+    await rig.put_pod("web", "web", web := WEB6 if ":" in db else WEB)
+    await rig.put_policy("closed", CLOSED | {"policyTypes": ["Egress"]})
+    async with rig.service() as made:
+        await admit(made, "db", db)
+        assert not arrives(rig, db, 80, far, 40000, "TCP")
+
+        # npc has judged that segment when it has judged a later one.
+        await eventually(lambda: arrives(rig, db, 80, web, 40000, "TCP"))
+
+        assert not arrives(rig, db, 80, far, 40000, "TCP")
+        if far not in HOST:
+            await eventually(lambda: arrives(rig, far, 40000, db, 80, "TCP"))
+            assert arrives(rig, db, 80, far, 40000, "TCP")
+
+
+@pytest.mark.parametrize("length", [0, 20])
+async def test_segment_behind_an_extension_header_is_answered(rig, length):
+    """Otherwise the kernel would take npc for dead. It copies only the start of a packet."""
+    await rig.put_policy("closed", CLOSED | FROM_WEB)
+    plain, size = first_packet(OTHER6, DB6, "TCP", 40000, 80, ACK), 8 * (length + 1)
+    header = bytes([6, length]).ljust(size, b"\0")
+    packet = plain[:4] + struct.pack("!HB", 20 + size, 60) + plain[7:40] + header + plain[40:]
+    async with rig.service() as made:
+        await admit(made, "db", DB6)
+        await eventually(lambda: rig.host.arrives(plain) or made.drops.resets)
+
+        assert not rig.host.arrives(packet.replace(struct.pack("!H", 40000), b"\xa0\0"))
+
+        listing = "nft", "list set inet weave-npc lost-asked"
+        await eventually(lambda: "elements" not in rig.host.space.run(*listing))
+
+
+async def test_forbidden_segment_does_not_make_npc_connect_to_the_pod(rig):
+    await rig.put_policy("closed", CLOSED | {"policyTypes": ["Ingress", "Egress"]})
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+
+        await eventually(lambda: arrives(rig, OTHER, 1000, DB, 3306, "TCP") or made.drops.resets)
+
+        assert "dport=3306" not in rig.host.space.run("conntrack", "-L")

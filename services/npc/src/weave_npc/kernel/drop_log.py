@@ -17,6 +17,9 @@ from weave_npc.kernel.lost_rules import HELD, RESET
 from weave_npc.kernel.packet_log import PacketLog
 
 _COPIED_BYTES, _GATHER_S = 96, 0.1
+# The headers of IPv6 that the kernel skips to find the protocol (RFC 8200).
+_FRAGMENT = 44
+_EXTENSIONS = 0, 43, _FRAGMENT, 60
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 
 
@@ -35,7 +38,8 @@ class Drop:
 class Lost:
     """A packet of a connection that conntrack has forgotten. It was held back, or got a reset."""
 
-    packet: conntrack.Direction
+    # None: a report could not be read, or was lost. The kernel may wait for an answer to it.
+    packet: conntrack.Direction | None
     is_reset: bool
 
 
@@ -51,13 +55,13 @@ class DropLog(PacketLog):
             packets = self.packets()
         except OSError as error:
             if error.errno == errno.ENOBUFS:
-                return []
+                return [Lost(None, is_reset=False)]
             raise
         found: list[Drop | Lost] = []
         for prefix, packet in packets:
             if (seen := _tuple_of(packet)) is None:
-                continue
-            if prefix in (HELD, RESET):
+                found += [Lost(None, is_reset=False)] * (prefix == HELD)
+            elif prefix in (HELD, RESET):
                 found.append(Lost(seen, prefix == RESET))
             elif prefix in {STAGED, *Direction}:
                 found.append(Drop(None if prefix == STAGED else Direction(prefix), opened_by(seen)))
@@ -78,6 +82,9 @@ def _tuple_of(packet: bytes) -> conntrack.Direction | None:
         else:
             number, start = packet[6], 40
             source, destination = struct.unpack_from("16s16s", packet, 8)
+            while number in _EXTENSIONS:
+                length = 8 if number == _FRAGMENT else 8 * (packet[start + 1] + 1)
+                number, start = packet[start], start + length
         ports = struct.unpack_from(">HH", packet, start) if number in _PROTOCOL_NAMES else (0, 0)
     except (IndexError, struct.error):
         return None

@@ -6,6 +6,7 @@ import asyncio
 import errno
 import selectors
 import socket
+import struct
 import time
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,8 @@ from weave_netlink import conntrack, wire
 from weave_netlink.conntrack import Direction
 from weave_netlink.nftables import Kind, Messages, big
 from weave_netlink.policy_table import TABLE
-from weave_netlink.socket import NETLINK_NETFILTER, NetlinkSocket
+from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
+from weave_netlink.wire import Request
 from weave_npc.kernel.expressions import CUT_LABEL, JUDGED_LABELS, SEALED_LABEL, label_bits
 from weave_npc.kernel.lost_rules import RESET
 
@@ -32,6 +34,9 @@ _LABELS = {
     True: label_bits(*JUDGED_LABELS.values(), SEALED_LABEL),
     False: label_bits(CUT_LABEL),
 }
+# linux/sock_diag.h and inet_diag.h.
+_NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _TCP_LISTEN = 4, 20, 10
+_NO_COOKIE = b"\xff" * 8
 _ANSWERS = {0: True, errno.ECONNREFUSED: False}
 
 
@@ -40,13 +45,15 @@ class LostEnds:
 
     def __init__(self) -> None:
         self._kernel = NetlinkSocket(NETLINK_NETFILTER)
+        self._sockets = NetlinkSocket(_NETLINK_SOCK_DIAG)
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="listeners")
         # The thread starts now, and so inherits the namespace.
         self._thread.submit(int)
 
     def close(self) -> None:
-        """Closes the socket, and ends the thread."""
+        """Closes the sockets, and ends the thread."""
         self._kernel.close()
+        self._sockets.close()
         self._thread.shutdown(wait=False)
 
     async def listening(self, places: Collection[Place]) -> dict[Place, bool]:
@@ -58,6 +65,19 @@ class LostEnds:
         loop = asyncio.get_running_loop()
         found = await loop.run_in_executor(self._thread, _connect, {*places, *unused})
         return {each: found[each] for each in found if not found.get((each[0], _UNUSED_PORT))}
+
+    def has_socket(self, own: Direction) -> bool:
+        """Whether a program of this host has a connection from that source to that destination."""
+        family = socket.AF_INET if len(own.source) == 4 else socket.AF_INET6
+        ends = own.source_port, own.destination_port, own.source, own.destination
+        payload = struct.pack("=BBxxI", family, own.protocol, 0xFFFFFFFF)
+        payload += struct.pack(">HH16s16s4x", *ends) + _NO_COOKIE
+        try:
+            found = self._sockets.get(Request(_SOCK_DIAG_BY_FAMILY, 0, payload, "a socket"))
+        except NetlinkError:
+            # There is none, or the kernel lacks CONFIG_INET_TCP_DIAG.
+            return False
+        return found.payload[1] != _TCP_LISTEN
 
     def restore(self, connections: Mapping[Direction, bool]) -> None:
         """Creates entries, from client to server. Those that are not allowed are cut.

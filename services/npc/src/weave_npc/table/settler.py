@@ -29,6 +29,8 @@ _ROUND = 128
 _MOST_SOURCES, _MOST_OF_SOURCE = 1024, 2048
 _REMEMBERED = 1024
 _AGAIN_S = 1.0
+# Between two rounds. Each transaction empties the fast path, and any sender can cause one.
+_PAUSE_S = 0.3
 # For the verdicts of a namespace with very many policies.
 _SHARE_OF_TIME = 0.25
 _TCP = PROTOCOLS[facts.Protocol.TCP]
@@ -91,16 +93,20 @@ class Settler:
                 if self._waiting:
                     await asyncio.sleep(0)
                 else:
+                    await asyncio.sleep(_PAUSE_S)
                     await is_set_within(self._news, _AGAIN_S if is_due else seal.RENEW_S)
 
     def _hear(self, lost: Lost) -> None:
         packet = lost.packet
         self._news.set()
-        self._owes_answer |= packet.protocol == _TCP and not lost.is_reset
-        if lost.is_reset:
+        if packet is None:
+            self._owes_answer = True
+        elif lost.is_reset:
             flow = self._ended.get(packet)
             self._reports.tell_reset(flow or opened_by(packet), _UNCLEAR if flow else _UNJUDGED)
-        elif packet.source in self._waiting or len(self._waiting) < _MOST_SOURCES:
+        elif packet.source not in self._waiting and len(self._waiting) >= _MOST_SOURCES:
+            self._owes_answer = True
+        else:
             waiting = self._waiting.setdefault(packet.source, {})
             if len(waiting) < _MOST_OF_SOURCE:
                 waiting[packet] = None
@@ -137,7 +143,7 @@ class Settler:
             elif opening == segment:
                 # The kernel creates this entry, because it may need a masquerade.
                 clients.append(segment)
-            else:
+            elif self._may_be_answer(ends, segment, local):
                 entries[opening] = True
         ends.restore(entries)
         if segments or self._owes_answer:
@@ -148,10 +154,22 @@ class Settler:
                 self._owes_answer = True
                 raise
 
+    def _may_be_answer(self, ends: LostEnds, segment: Direction, local: Local) -> bool:
+        """Whether a server's segment alone restores its connection. Otherwise the client's will.
+
+        A pod can make such a segment up. That must not take it past its egress policies to an end
+        that is no pod, and so has no npc to judge it.
+        """
+        flow, world = opened_by(segment), self._enforcement.world
+        if flow.source not in local or world.pods_at(flow.destination):
+            return True
+        return ends.has_socket(segment.back) or bool(self._allows(segment, local))
+
     def _doubted(self, segment: Direction, local: Local) -> Iterator[Place]:
-        """The ends to ask. No pod is disturbed if the ports are clear and decide nothing."""
+        """The ends to ask. No pod is disturbed where its answer decides nothing."""
         is_clear = is_client(Party(segment.source_port), Party(segment.destination_port))
-        if is_clear is None or self._allows(segment, local) != self._allows(segment.back, local):
+        verdicts = {self._allows(each, local) for each in (segment, segment.back)}
+        if True in verdicts and (is_clear is None or len(verdicts) > 1):
             for each in (segment, segment.back):
                 if opened_by(each).destination in local:
                     yield each.destination, each.destination_port
