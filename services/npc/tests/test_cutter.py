@@ -182,12 +182,12 @@ async def test_slow_verdicts_of_one_namespace_delay_no_cut_of_another(enforcemen
     tenant, address = PodKey("tenant", "p"), Prefix.parse("10.1.0.2")
     enforcement.put_pod(Pod(tenant))
     enforcement.admit(tenant, (address,))
-    for number, spec in enumerate(large_policies.small_policies(2000, None)):
+    for number, spec in enumerate(large_policies.small_policies(5000, None)):
         raw = {"metadata": {"namespace": "tenant", "name": f"p{number}"}, "spec": spec}
         enforcement.put_policy(parse_network_policy(raw).policy)
     enforcement.put_policy(CLOSED)
     enforcement.take_change()
-    slow = [replace(RUNNING, flow=as_flow("192.0.2.7", "10.1.0.2", "TCP", n)) for n in range(100)]
+    slow = [replace(RUNNING, flow=as_flow("192.0.2.7", "10.1.0.2", "TCP", n)) for n in range(50)]
     from_tenant = replace(RUNNING, flow=as_flow("10.1.0.2", "10.1.0.1", "TCP", 80))
     marked = []
 

@@ -1,7 +1,7 @@
-"""Limits the time that the verdicts of one namespace take from the event loop.
+"""Limits the time that the policies of one namespace take from the event loop.
 
 A verdict asks each policy of its pod, which takes 30 ms with 10,000 of them. A tenant could keep
-npc busy for ever by the packets of such a pod.
+npc busy for ever by the packets of such a pod, or by edits of a large policy.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Pod
 from weave_npc.core.verdicts.verdict import Flow, decide
 
-# An ordinary verdict takes far less, and never counts.
-_FREE_S = 0.001
+# So much of each piece of work does not count. An ordinary verdict or policy takes far less.
+_FREE_S = 0.002
 # A namespace that was quiet may take so much at once.
 _BURST_S = 0.1
 
@@ -65,7 +65,7 @@ class Allowance:
         return found
 
     def _charge(self, namespaces: Collection[str], seconds: float) -> None:
-        if seconds > _FREE_S:
+        if (seconds := seconds - _FREE_S) > 0:
             now = time.monotonic()
             for each in namespaces:
                 self._paid_at[each] = max(now, self._paid_at.get(each, 0)) + seconds / self._share

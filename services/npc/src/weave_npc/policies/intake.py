@@ -2,36 +2,75 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+
+from weave_npc.cluster.allowance import Allowance
 from weave_npc.cluster.policy_objects import PackedPolicy
 from weave_npc.core.policies.limits import Quotas
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.policies.policies import Policies
 
+# For reading the changes of a namespace. A policy of 2 MiB takes half a second.
+_SHARE_OF_TIME = 0.25
+_AGAIN_S = 0.1
+
 
 class Intake:
-    """Keeps each object, because a refused policy gets room when another one goes."""
+    """Keeps each object, because a refused policy gets room when another one goes.
 
-    def __init__(self, policies: Policies) -> None:
+    Belongs to one event loop. `on_due` is called when `settle` has postponed something.
+    """
+
+    def __init__(self, policies: Policies, on_due: Callable[[], None]) -> None:
         self._policies = policies
+        self._on_due = on_due
         self._quotas = Quotas()
         self._packed: dict[PolicyRef, PackedPolicy] = {}
-        self._unsettled: dict[PolicyRef, None] = {}
+        # By namespace.
+        self._unsettled: defaultdict[str, dict[PolicyRef, None]] = defaultdict(dict)
+        self._allowance = Allowance(_SHARE_OF_TIME)
+        self._timer: asyncio.TimerHandle | None = None
 
     def put(self, packed: PackedPolicy) -> None:
         """Takes a policy. It counts from the next `settle`."""
-        if self._packed.get(packed.about.ref) != packed:
+        known = self._packed.get(packed.about.ref)
+        # The weight has the resource version, which each new label changes.
+        if known is None or known._replace(weight=packed.weight) != packed:
             self._packed[packed.about.ref] = packed
-            self._unsettled |= dict.fromkeys(self._quotas.put(packed.weight))
+            self._unsettle(self._quotas.put(packed.weight))
 
     def remove(self, ref: PolicyRef) -> None:
-        """Forgets a deleted policy."""
+        """Forgets a deleted policy at the next `settle`."""
         self._packed.pop(ref, None)
-        self._unsettled |= dict.fromkeys(self._quotas.remove(ref))
-        self._unsettled.pop(ref, None)
-        self._policies.remove(ref)
+        self._unsettle([ref, *self._quotas.remove(ref)])
 
-    def settle(self) -> None:
-        """Passes the changes on. Call it after an event, and after a whole list."""
-        refs, self._unsettled = self._unsettled, {}
+    def settle(self, *, may_postpone: bool) -> None:
+        """Passes the changes on. Call it after an event, and after a whole list.
+
+        The changes of a namespace that has no time left wait together. So an old policy does not
+        go before its successor has come.
+        """
+        for namespace in list(self._unsettled):
+            if may_postpone and namespace and not self._allowance.has(namespace):
+                continue
+            for ref in self._unsettled.pop(namespace):
+                with self._allowance.spending([namespace] if may_postpone else ()):
+                    self._pass_on(ref)
+        if self._unsettled and self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(_AGAIN_S, self._wake)
+
+    def _unsettle(self, refs: Iterable[PolicyRef]) -> None:
         for ref in refs:
-            self._policies.put(self._packed[ref].unpack(self._quotas.refusal(ref)))
+            self._unsettled[ref.namespace][ref] = None
+
+    def _pass_on(self, ref: PolicyRef) -> None:
+        if packed := self._packed.get(ref):
+            self._policies.put(packed.unpack(self._quotas.refusal(ref)))
+        else:
+            self._policies.remove(ref)
+
+    def _wake(self) -> None:
+        self._timer = None
+        self._on_due()

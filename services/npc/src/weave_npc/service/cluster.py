@@ -84,7 +84,7 @@ class Cluster:
         config: Config,
     ) -> None:
         self.policies = Policies(enforcement, config.staging)
-        self._intake = intake = Intake(self.policies)
+        self._intake = intake = Intake(self.policies, self._tell)
         self.nodes = NodeAddresses(config, enforcement, pods.changed, pods.directory.follow_node)
         self._pods = pods
         self._synced = asyncio.Event()
@@ -126,7 +126,8 @@ class Cluster:
         return oldest if oldest and time.time() - oldest.since_unix_s >= STALE_AFTER_S else None
 
     def _tell(self) -> None:
-        self._intake.settle()
+        # The first table must have all policies.
+        self._intake.settle(may_postpone=self._synced.is_set())
         if self._kinds[NODES].is_listed:
             self.has_nodes.set()
         if not self.missing():
