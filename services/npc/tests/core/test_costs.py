@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import cProfile
 import json
+import pstats
 from random import Random
 
 import pytest
@@ -11,10 +13,10 @@ from services.npc.tests.core.clusters import as_flow, pod_facts
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from services.npc.tests.core.oracle import Cluster, allows
 from tests import large_policies as large
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
 from weave_npc.core.enforcement import budget
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Node, PodKey
+from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
 from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.policies.policy import Networks
@@ -247,3 +249,60 @@ def test_address_of_two_pods_matches_if_one_of_them_does(order):
     tenant.write()
 
     assert [*found, tenant.allows(flow)] == [order[0] == "y", True, False]
+
+
+def named_egress(names):
+    rules = [{"ports": [{"port": name}]} for name in names]
+    return {"podSelector": {}, "policyTypes": ["Egress"], "egress": rules}
+
+
+def test_ports_with_other_names_count_for_no_policy(monkeypatch):
+    monkeypatch.setattr(budget, "ELEMENTS", 100)
+    tenant = Tenant(LOCAL)
+    ports = tuple(NamedPort(f"p{number}", Protocol.TCP, number + 1) for number in range(1000))
+    tenant.enforcement.put_pod(Pod(PodKey("other", "p"), {}, (Prefix.parse("10.2.0.1"),), ports))
+
+    tenant.put([named_egress(["dns", "p7"])])
+
+    assert not tenant.refused()
+    assert tenant.allows(as_flow("10.1.0.1", "10.2.0.1", "TCP", 8))
+
+
+def long_subject(size):
+    wanted = [{"key": f"k{number}", "operator": "DoesNotExist"} for number in range(size)]
+    rules = [{"ports": [{"port": f"p{number}"}]} for number in range(size)]
+    Tenant(LOCAL).put([{"podSelector": {"matchExpressions": wanted}, "ingress": rules}])
+
+
+def pod_with_many_ports(size):
+    tenant, names = Tenant(LOCAL), [f"p{number}" for number in range(size)]
+    ports = tuple(NamedPort(name, Protocol.TCP, 80) for name in names)
+    tenant.put([named_egress(names)])
+    tenant.enforcement.put_pod(Pod(PodKey("other", "p"), {}, (Prefix.parse("10.2.0.1"),), ports))
+    tenant.put([named_egress(names) | {"podSelector": {"matchLabels": {"pod": "pod-0"}}}], "later")
+
+
+def blocks_around_many_nodes(size):
+    tenant = Tenant(LOCAL)
+    for number in range(size):
+        own, overlay = (
+            Prefix.host(Family.IPV4, first + 4 * number) for first in (1 << 24, 2 << 24)
+        )
+        tenant.enforcement.put_node(Node(f"node-{number}", addresses=(own,), overlay=(overlay,)))
+    blocks = (
+        {"cidr": "2.0.0.0/8", "except": [f"2.1.{n // 256}.{n % 256}/32"]} for n in range(size)
+    )
+    rules = [{"from": [{"ipBlock": e}], "ports": [{"port": n + 1}]} for n, e in enumerate(blocks)]
+    assert set(tenant.put([{"podSelector": {}, "ingress": rules}])) == tenant.refused()
+
+
+@pytest.mark.parametrize("work", [long_subject, pod_with_many_ports, blocks_around_many_nodes])
+def test_four_times_the_input_takes_four_times_the_calls(monkeypatch, work):
+    monkeypatch.setattr(budget, "LISTS", 50)
+    calls = []
+    for size in (100, 400):
+        with cProfile.Profile() as profile:
+            work(size)
+        calls.append(pstats.Stats(profile).total_calls)
+
+    assert calls[1] < 5 * calls[0]

@@ -111,6 +111,23 @@ def test_blocks_of_a_rule_have_the_addresses_that_one_of_them_matches(at, seed):
             assert spans.has(edges, position(address)) is expected, f"{address} in {peers}"
 
 
+def test_blocks_around_many_nodes_follow_each_new_node():
+    made, pod = Enforcement(), Prefix.parse("10.33.0.1")
+    made.put_pod(Pod(PodKey("a", "hook")))
+    made.admit(PodKey("a", "hook"), (pod,))
+    peers = [{"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.32.0.0/16", "10.99.0.20/32"]}}]
+    made.put_policy(policy(ingress=[{"from": peers}]))
+    table = empty()
+
+    for number in range(1, 25):
+        own, overlay = (Prefix.parse(f"10.{each}.0.{number}") for each in (99, 32))
+        made.put_node(Node(f"n{number}", addresses=(own,), overlay=(overlay,)))
+        table = carry_out(table, made.take_change())
+
+        assert passes(table, Flow(overlay, pod)) is (number != 20)
+        assert not passes(table, Flow(Prefix.parse("10.32.0.99"), pod))
+
+
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_only_strict_egress_judges_the_own_node(at, is_strict):
     shut = policy(policyTypes=["Ingress", "Egress"])

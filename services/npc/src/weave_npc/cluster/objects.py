@@ -31,6 +31,8 @@ T = TypeVar("T")
 
 # Containers that start before the others and continue to run.
 _SIDECAR = "Always"
+# Only different containers can repeat a name. Each repetition costs all policies with that name.
+_PORTS_OF_A_NAME = 4
 _PROTOCOLS = frozenset(Protocol)
 _NO_ADDRESS = frozenset(["Hostname", "InternalDNS", "ExternalDNS"])
 
@@ -266,7 +268,10 @@ def _publisher(metadata: Metadata) -> PeerName | None:
 
 def _named_ports(spec: _PodSpec) -> Iterable[NamedPort]:
     sidecars = (each for each in spec.init_containers or () if each.restart_policy == _SIDECAR)
+    counts: dict[str, int] = {}
     for container in (*spec.containers, *sidecars):
         for port in container.ports or ():
             if port.name and port.protocol in _PROTOCOLS:
-                yield NamedPort(port.name, Protocol(port.protocol), port.container_port)
+                counts[port.name] = counts.get(port.name, 0) + 1
+                if counts[port.name] <= _PORTS_OF_A_NAME:
+                    yield NamedPort(port.name, Protocol(port.protocol), port.container_port)

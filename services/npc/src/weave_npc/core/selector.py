@@ -66,6 +66,11 @@ class Selector:
                 return False
         return True
 
+    def definition(self) -> str:
+        """Returns a text that only equal selectors have."""
+        parts = (f"{e.key!r} {e.operator} {sorted(e.values)}" for e in self.requirements)
+        return ";".join(sorted(parts))
+
     def widened(self) -> Selector:
         """Returns the selector without `NotIn` and `DoesNotExist`."""
         positive = frozenset(each for each in self.requirements if each.operator in _POSITIVE)

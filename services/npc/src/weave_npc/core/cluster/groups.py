@@ -7,16 +7,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from functools import cached_property, reduce
+from functools import cached_property, lru_cache, reduce
 from operator import or_
 
 from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies.policy import PodGroup
-from weave_npc.core.selector import Operator, Requirement, Selector
+from weave_npc.core.policies.policy import PodGroup, PortName
+from weave_npc.core.selector import Operator, Selector
 
 _Label = tuple[str, str]
 # The mask of so few pods is made again at each use. Kept, they would need the square of the pods.
 _FEW = 8
+_RECENT_GROUPS = 1024
 
 
 def is_member(pod: Pod, group: PodGroup, namespaces: Mapping[str, Labels]) -> bool:
@@ -75,6 +76,8 @@ class PodMasks:
         self, pods: Sequence[Pod], namespaces: Mapping[str, Labels], groups: Collection[PodGroup]
     ) -> None:
         self._pods = pods
+        # Each rule of a policy may ask for its subject again.
+        self._recent = lru_cache(_RECENT_GROUPS)(self._members)
         self.all = (1 << len(pods)) - 1
         bits: defaultdict[str, list[int]] = defaultdict(list)
         for bit, pod in enumerate(pods):
@@ -92,26 +95,23 @@ class PodMasks:
 
     def of(self, groups: Iterable[PodGroup]) -> int:
         """Returns the pods that are in any of these groups."""
-        return reduce(or_, map(self._members, groups), 0)
+        return reduce(or_, map(self._recent, groups), 0)
 
     def pods(self, mask: int) -> Iterator[Pod]:
         """Yields the pods of a set."""
         return map(self._pods.__getitem__, bits_of(mask))
 
-    def with_ports(self, mask: int) -> int:
-        """Returns those pods of a set that have named ports."""
-        return mask & reduce(or_, self._port_digits, 0)
-
-    def count_ports(self, mask: int) -> int:
-        """Counts the named ports of the pods of a set."""
-        return sum((mask & each).bit_count() << n for n, each in enumerate(self._port_digits))
+    def with_port(self, wanted: PortName) -> int:
+        """Returns the pods that have a port with this name."""
+        return self._by_port.having(wanted.name, wanted.protocol)
 
     @cached_property
-    def _port_digits(self) -> list[int]:
-        """For each binary digit, the pods whose number of named ports has it."""
-        counts = [len(pod.ports) for pod in self._pods]
-        digits = range(max(counts, default=0).bit_length())
-        return [_mask([bit for bit, n in enumerate(counts) if n >> d & 1]) for d in digits]
+    def _by_port(self) -> _Masks:
+        found = _Masks()
+        for bit, pod in enumerate(self._pods):
+            for port in pod.ports:
+                found.bits.setdefault(port.name, {}).setdefault(port.protocol, []).append(bit)
+        return found
 
     def _members(self, group: PodGroup) -> int:
         if isinstance(group.namespaces, str):
@@ -121,41 +121,43 @@ class PodMasks:
         return self._by_pod.matching(group.pods, within)
 
 
-class _LabelMasks:
-    """Indexes those labels that the selectors ask for. Each entry has labels and their bits."""
+class _Masks:
+    """Has the bits for each key and value, and makes their masks when they are needed."""
 
-    def __init__(
-        self, entries: Iterable[tuple[Labels, Sequence[int]]], selectors: Iterable[Selector]
-    ) -> None:
-        self._bits: dict[str, dict[str, list[int]]] = {
-            each.key: {} for selector in selectors for each in selector.requirements
-        }
+    def __init__(self) -> None:
+        self.bits: dict[str, dict[str, list[int]]] = {}
         self._masks: dict[tuple[str, str | None], int] = {}
-        for labels, bits in entries if self._bits else ():
-            for key in self._bits if len(self._bits) < len(labels) else labels:
-                if key in self._bits and (value := labels.get(key)) is not None:
-                    self._bits[key].setdefault(value, []).extend(bits)
 
-    def matching(self, selector: Selector, within: int) -> int:
-        for each in selector.requirements:
-            having = self._having(each)
-            within &= having if each.operator in (Operator.IN, Operator.EXISTS) else ~having
-        return within
-
-    def _having(self, wanted: Requirement) -> int:
-        """The pods with the key, and with one of the values if it lists any."""
-        values: Iterable[str | None] = wanted.values or (None,)
-        return reduce(or_, (self._with_label(wanted.key, value) for value in values))
-
-    def _with_label(self, key: str, value: str | None) -> int:
+    def having(self, key: str, value: str | None) -> int:
+        """None stands for any value."""
         if (mask := self._masks.get((key, value))) is not None:
             return mask
-        found = self._bits[key]
+        found = self.bits.get(key, {})
         bits = [b for each in found.values() for b in each] if value is None else found.get(value)
         mask = _mask(bits) if bits else 0
         if bits and len(bits) > _FEW:
             self._masks[key, value] = mask
         return mask
+
+
+class _LabelMasks(_Masks):
+    """Indexes those labels that the selectors ask for. Each entry has labels and their bits."""
+
+    def __init__(
+        self, entries: Iterable[tuple[Labels, Sequence[int]]], selectors: Iterable[Selector]
+    ) -> None:
+        super().__init__()
+        self.bits = {each.key: {} for selector in selectors for each in selector.requirements}
+        for labels, bits in entries if self.bits else ():
+            for key in self.bits if len(self.bits) < len(labels) else labels:
+                if key in self.bits and (value := labels.get(key)) is not None:
+                    self.bits[key].setdefault(value, []).extend(bits)
+
+    def matching(self, selector: Selector, within: int) -> int:
+        for each in selector.requirements:
+            having = reduce(or_, (self.having(each.key, value) for value in each.values or (None,)))
+            within &= having if each.operator in (Operator.IN, Operator.EXISTS) else ~having
+        return within
 
 
 def _mask(bits: Sequence[int]) -> int:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterator
+from hashlib import blake2b
 from itertools import chain
 from typing import NamedTuple
 
@@ -28,6 +29,11 @@ class _Sorted(NamedTuple):
     keys: list[int]
     overlay: list[int]
 
+    def count(self, edges: Edges) -> int:
+        return sum(
+            bisect_left(self.keys, b) - bisect_left(self.keys, a) for a, b in spans.pairs(edges)
+        )
+
     def within(self, edges: Edges) -> Iterator[int]:
         return chain.from_iterable(
             self.overlay[bisect_left(self.keys, start) : bisect_left(self.keys, end)]
@@ -40,8 +46,13 @@ class OverlayAddresses:
 
     def __init__(self) -> None:
         self._known_as: dict[Prefix, tuple[Prefix, ...]] = {}
-        # The overlay addresses, and those of the Node objects. None: a node has changed since.
-        self._sorted: tuple[_Sorted, _Sorted] | None = None
+        # The overlay addresses, those of the Node objects, and a digest. None: one has changed.
+        self._sorted: tuple[_Sorted, _Sorted, str] | None = None
+
+    @property
+    def digest(self) -> str:
+        """It changes with any of the addresses."""
+        return self._sort()[2]
 
     def follow(self, before: Node | None, after: Node | None) -> None:
         """Takes the change of one node."""
@@ -62,11 +73,15 @@ class OverlayAddresses:
         is_excepted = any(spans.has(networks.excepted, position(each)) for each in meant)
         return not is_excepted and any(map(networks.contains, meant))
 
+    def concerned(self, peers: Collection[Networks]) -> int:
+        """Returns the most overlay addresses that `for_packets` can add or take out."""
+        overlay, meant, _ = self._sort()
+        counts = (overlay.count(each.edges) + meant.count(each.edges) for each in peers)
+        return min(sum(counts), len(overlay.keys))
+
     def for_packets(self, peers: Collection[Networks]) -> Edges:
         """Returns exactly the addresses that match one of the peers."""
-        if self._sorted is None:
-            self._sorted = self._sort()
-        overlay, meant = self._sorted
+        overlay, meant, _ = self._sort()
         listed = spans.joined(span for each in peers for span in spans.pairs(each.edges))
         inside, matching = set(overlay.within(listed)), set[int]()
         for each in peers if overlay.keys else ():
@@ -79,14 +94,19 @@ class OverlayAddresses:
         )
         return spans.without(spans.joined((*spans.pairs(listed), *added)), spans.joined(removed))
 
-    def _sort(self) -> tuple[_Sorted, _Sorted]:
+    def _sort(self) -> tuple[_Sorted, _Sorted, str]:
+        if self._sorted is not None:
+            return self._sorted
         overlay = sorted(map(position, self._known_as))
         meant = sorted(
             (position(each), position(address))
             for address, listed in self._known_as.items()
             for each in listed
         )
-        return _Sorted(overlay, overlay), _Sorted([k for k, _ in meant], [a for _, a in meant])
+        by_meant = _Sorted([key for key, _ in meant], [each for _, each in meant])
+        digest = blake2b(str(meant).encode(), digest_size=16).hexdigest()
+        self._sorted = _Sorted(overlay, overlay), by_meant, digest
+        return self._sorted
 
 
 def known_as(node: Node | None) -> dict[Prefix, tuple[Prefix, ...]]:

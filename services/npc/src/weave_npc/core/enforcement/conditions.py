@@ -29,6 +29,7 @@ from weave_npc.core.enforcement.sets import (
     ExceptedSet,
     NameSet,
     NodeSet,
+    OverlayBlockSet,
     PodSet,
     PortSet,
     RangeSet,
@@ -54,6 +55,7 @@ from weave_npc.core.spans import Edges
 
 # A set of spans cannot be tagged, and costs the kernel more than so many comparisons.
 _COMPARED_SPANS = 4
+_FEW_NODES = 16
 _FAR_END = {Direction.INGRESS: End.SOURCE, Direction.EGRESS: End.DESTINATION}
 _GROUPS = Networks((*groups.RANGES.values(), *groups.BROADCASTS))
 
@@ -129,8 +131,18 @@ class Conditions:
             sets += [NodeSet(nodes, family)] if nodes else []
             sets += [NameSet(Names.of(names), family)] if names else []
         found = [*self._pods(pods), *((AddressIn(_FAR_END[self.direction], e),) for e in sets)]
-        if blocks := [each for each in peers if isinstance(each, Networks)]:
-            found += self._spans(self.world.overlay.for_packets(blocks))
+        if blocks := tuple(each for each in peers if isinstance(each, Networks)):
+            found += self._blocks(blocks)
+        return found
+
+    def _blocks(self, blocks: tuple[Networks, ...]) -> Choices:
+        overlay, found = self.world.overlay, list[tuple[Condition, ...]]()
+        if (nodes := overlay.concerned(blocks)) <= _FEW_NODES:
+            return self._spans(overlay.for_packets(blocks))
+        for family in self.families:
+            if size := sum(len(of_family(each.edges, family)) // 2 for each in blocks):
+                named = OverlayBlockSet(blocks, overlay.digest, size + nodes, family)
+                found.append((AddressIn(_FAR_END[self.direction], named),))
         return found
 
     def _pods(self, pods: tuple[PodGroup, ...]) -> Iterator[tuple[Condition, ...]]:

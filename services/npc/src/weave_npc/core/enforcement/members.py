@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import reduce
+from operator import or_
 
 from weave_model.prefix import Family, Prefix
 from weave_npc.core import spans
@@ -21,6 +23,7 @@ from weave_npc.core.enforcement.sets import (
     NamedSet,
     NameSet,
     NodeSet,
+    OverlayBlockSet,
     PodBased,
     PodSet,
     PortElement,
@@ -31,10 +34,14 @@ from weave_npc.core.enforcement.sets import (
     Span,
 )
 from weave_npc.core.enforcement.table import Change, Element, Holds, SetContent, SetKind, Tagged
-from weave_npc.core.facts import Labels, Node, Pod
+from weave_npc.core.facts import Labels, NamedPort, Node, Pod
 from weave_npc.core.names.lookups import Allowed, shortened
+from weave_npc.core.policies.networks import of_family
 from weave_npc.core.policies.policy import PodGroup, PortName
 from weave_npc.core.selector import Selector
+
+# The ports of the pods of one event or one `fill`, by the `id` of their tuple and by name.
+_Ports = dict[int, dict[str, list[NamedPort]]]
 
 
 class MemberSets:
@@ -97,11 +104,11 @@ class MemberSets:
     def fill(self) -> None:
         """Gives the new sets their elements."""
         new, self.unfilled = self.unfilled, {}
-        masks = masks_for(self._world, new)
+        masks, ports = masks_for(self._world, new), _Ports()
         for named in new:
             self._was_there.setdefault(named.home, named.home in self.homes)
             self.homes.setdefault(named.home, {})[named] = None
-            counts = self._counts[named] = Counter(self._all_elements(named, masks))
+            counts = self._counts[named] = Counter(self._all_elements(named, masks, ports))
             self.size += len(counts)
             if self._was_there[named.home]:
                 self._note(named, counts, came=True)
@@ -150,11 +157,11 @@ class MemberSets:
         had = self._having(before)
         is_alike = before and after and before.addresses and before.labels == after.labels
         has = had if is_alike else self._having(after)
-        found: list[SetElement] = []
+        found, ports = list[SetElement](), _Ports()
         for named in had | has:
             left = [before] if before and named in had else []
             joined = [after] if after and named in has else []
-            found += self._move_pods(named, left, joined)
+            found += self._move_pods(named, left, joined, ports)
         return found
 
     def move_namespace(self, name: str, before: Labels | None) -> list[SetElement]:
@@ -168,13 +175,13 @@ class MemberSets:
         ]
         groups = {group for named in concerned for group in _groups_of(named)}
         old, new = (PodMasks(pods, {} if e is None else {name: e}, groups) for e in (before, after))
-        found: list[SetElement] = []
+        found, ports = list[SetElement](), _Ports()
         for named in concerned:
             had, has = _mask_of(named, old), _mask_of(named, new)
             left, joined = had & ~has, has & ~had
             if isinstance(named, ExceptedSet):
                 joined |= old.of(named.but) ^ new.of(named.but)
-            found += self._move_pods(named, [*new.pods(left)], [*new.pods(joined)])
+            found += self._move_pods(named, [*new.pods(left)], [*new.pods(joined)], ports)
         return found
 
     def move_node(self, before: Node | None, after: Node | None) -> list[SetElement]:
@@ -199,8 +206,12 @@ class MemberSets:
         for named in filter(self._counts.__contains__, map(AskerSet, Family)):
             self._exchange(named, _of_family(named, before), _of_family(named, after))
 
-    def _move_pods(self, named: PodBased, left: list[Pod], joined: list[Pod]) -> list[SetElement]:
-        old, new = ([e for pod in pods for e in _elements(named, pod)] for pods in (left, joined))
+    def _move_pods(
+        self, named: PodBased, left: list[Pod], joined: list[Pod], ports: _Ports
+    ) -> list[SetElement]:
+        old, new = (
+            [e for pod in pods for e in _elements(named, pod, ports)] for pods in (left, joined)
+        )
         if not isinstance(named, ExceptedSet):
             return self._exchange(named, old, new)
         # It depends on all pods at an address, so its elements are not counted.
@@ -265,15 +276,20 @@ class MemberSets:
             if moved.pop(element, came) is came:
                 moved[element] = came
 
-    def _all_elements(self, named: NamedSet, masks: PodMasks) -> Iterable[SetElement]:
+    def _all_elements(
+        self, named: NamedSet, masks: PodMasks, ports: _Ports
+    ) -> Iterable[SetElement]:
         match named:
             case PodSet() | PortSet():
-                return _of_pods(named, masks)
+                return _of_pods(named, masks, ports)
             case ExceptedSet():
-                found = (each for each in _of_pods(named, masks) if isinstance(each, Prefix))
+                found = (each for each in _of_pods(named, masks, ports) if isinstance(each, Prefix))
                 holders = self._world.pods_at
                 return {e for e in found if len(holders(e)) == 1 or self._is_excepted(named, e)}
             case BlockSet(edges) | RangeSet(edges):
+                return map(Span._make, spans.pairs(edges))
+            case OverlayBlockSet(peers, family=family):
+                edges = of_family(self._world.overlay.for_packets(peers), family)
                 return map(Span._make, spans.pairs(edges))
             case ServiceSet(services):
                 return services
@@ -293,14 +309,17 @@ def masks_for(world: World, sets: Iterable[NamedSet]) -> PodMasks:
 
 
 def sizes(world: World, sets: Collection[NamedSet]) -> Mapping[NamedSet, int]:
-    """Returns how many elements each set would have at most, without making them."""
+    """Returns how many elements each set would have, about, without making them."""
     masks, found = masks_for(world, sets), dict.fromkeys(sets, 0)
     for named in sets:
         match named:
             case PodSet() | ExceptedSet():
                 found[named] = _mask_of(named, masks).bit_count()
             case PortSet():
-                found[named] = masks.count_ports(_mask_of(named, masks))
+                mask = _mask_of(named, masks)
+                found[named] = sum((mask & masks.with_port(e)).bit_count() for e in named.names)
+            case OverlayBlockSet():
+                found[named] = named.size
             case BlockSet(edges) | RangeSet(edges):
                 found[named] = len(edges) // 2
             case ServiceSet(services):
@@ -320,7 +339,7 @@ def kind(named: NamedSet) -> SetKind:
             return SetKind(Holds.ADDRESSES, named.family, named.is_tagged)
         case PortSet():
             return SetKind(Holds.PORTS, named.family, named.is_tagged)
-        case BlockSet():
+        case BlockSet() | OverlayBlockSet():
             return SetKind(Holds.BLOCKS, named.family)
         case RangeSet():
             return SetKind(Holds.RANGES, Family.IPV4)
@@ -347,11 +366,15 @@ def _mask_of(named: PodBased, masks: PodMasks) -> int:
     mask = masks.of(named.groups) if named.groups else masks.all
     if isinstance(named, ExceptedSet):
         return mask & ~masks.of(named.but)
-    return masks.with_ports(mask) if isinstance(named, PortSet) else mask
+    if isinstance(named, PortSet):
+        return mask & reduce(or_, map(masks.with_port, named.names))
+    return mask
 
 
-def _of_pods(named: PodBased, masks: PodMasks) -> Iterator[SetElement]:
-    return (each for pod in masks.pods(_mask_of(named, masks)) for each in _elements(named, pod))
+def _of_pods(named: PodBased, masks: PodMasks, ports: _Ports) -> Iterator[SetElement]:
+    return (
+        each for pod in masks.pods(_mask_of(named, masks)) for each in _elements(named, pod, ports)
+    )
 
 
 def _of_family(named: AskerSet, addresses: Iterable[Prefix]) -> Iterator[SetElement]:
@@ -375,14 +398,20 @@ def _of_node(named: NodeSet, node: Node | None) -> Iterator[SetElement]:
         yield from (a for a in (*node.addresses, *node.overlay) if a.family is named.family)
 
 
-def _elements(named: PodBased, pod: Pod) -> Iterable[SetElement]:
+def _elements(named: PodBased, pod: Pod, ports: _Ports) -> Iterable[SetElement]:
     """The elements of one pod in a set."""
     addresses = [each for each in pod.addresses if each.family is named.family]
     if not isinstance(named, PortSet):
         return addresses
+    if (by_name := ports.get(id(pod.ports))) is None:
+        by_name = ports[id(pod.ports)] = {}
+        for port in pod.ports:
+            by_name.setdefault(port.name, []).append(port)
+    is_short = len(named.names) < len(by_name)
     return [
         PortElement(address, port.protocol, port.number)
-        for port in pod.ports
-        if PortName(port.name) in named.names or PortName(port.name, port.protocol) in named.names
+        for name in ({each.name for each in named.names} if is_short else by_name)
+        for port in by_name.get(name, ())
+        if PortName(name) in named.names or PortName(name, port.protocol) in named.names
         for address in addresses
     ]

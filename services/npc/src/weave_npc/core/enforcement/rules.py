@@ -20,6 +20,7 @@ from weave_npc.core.enforcement.sets import (
     NamedSet,
     NameSet,
     NodeSet,
+    OverlayBlockSet,
     PodSet,
     PortSet,
     RangeSet,
@@ -42,7 +43,7 @@ class AddressIn:
     """One end of the connection is in a set of addresses or blocks, or is not in it."""
 
     end: End
-    members: PodSet | ExceptedSet | BlockSet | NodeSet | NameSet | AskerSet
+    members: PodSet | ExceptedSet | BlockSet | OverlayBlockSet | NodeSet | NameSet | AskerSet
     is_negated: bool = False
 
     @property

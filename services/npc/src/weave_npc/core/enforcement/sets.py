@@ -18,7 +18,7 @@ from typing import ClassVar, NamedTuple
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.facts import Protocol
 from weave_npc.core.names.lookups import Allowed
-from weave_npc.core.policies.policy import Names, PodGroup, PortName
+from weave_npc.core.policies.policy import Names, Networks, PodGroup, PortName
 from weave_npc.core.selector import Selector
 from weave_npc.core.spans import Edges
 
@@ -152,6 +152,22 @@ class BlockSet(_Set):
 
 
 @dataclass(frozen=True, eq=False)
+class OverlayBlockSet(_Set):
+    """The same for blocks that concern the overlay addresses of many nodes. Each of these may add
+    a span, so they are worked out only for a set that is within the budget."""
+
+    peers: tuple[Networks, ...]
+    # `OverlayAddresses.digest`, and the most spans that the set can have.
+    nodes: str
+    size: int
+    family: Family
+
+    def _definition(self) -> tuple[str, str]:
+        listed = sorted((each.edges, each.excepted, sorted(each.hosts)) for each in self.peers)
+        return f"blocks{self.family}", f"{listed} {self.nodes}"
+
+
+@dataclass(frozen=True, eq=False)
 class RangeSet(_Set):
     """Spans of ports. The set never changes."""
 
@@ -169,7 +185,7 @@ class NodeSet(_Set):
     family: Family
 
     def _definition(self) -> tuple[str, str]:
-        return f"nodes{self.family}", str(sorted(map(_selector_text, self.selectors)))
+        return f"nodes{self.family}", str(sorted(map(Selector.definition, self.selectors)))
 
 
 @dataclass(frozen=True, eq=False)
@@ -204,20 +220,9 @@ class LookupSet(_Set):
 
 
 PodBased = PodSet | ExceptedSet | PortSet
-NamedSet = PodBased | ServiceSet | BlockSet | RangeSet | NodeSet | NameSet | AskerSet | LookupSet
+SpanSet = BlockSet | OverlayBlockSet | RangeSet
+NamedSet = PodBased | SpanSet | ServiceSet | NodeSet | NameSet | AskerSet | LookupSet
 
 
 def _groups_text(groups: tuple[PodGroup, ...]) -> str:
-    return str(sorted(map(_group_text, groups)))
-
-
-def _group_text(group: PodGroup) -> str:
-    where = group.namespaces
-    namespaces = f"={where}" if isinstance(where, str) else f"~{_selector_text(where)}"
-    return f"{namespaces}/{_selector_text(group.pods)}"
-
-
-def _selector_text(selector: Selector) -> str:
-    return ";".join(
-        sorted(f"{e.key!r} {e.operator} {sorted(e.values)}" for e in selector.requirements)
-    )
+    return str(sorted(each.digest for each in groups))

@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from hashlib import blake2b
 from typing import NamedTuple, Self
 
 from weave_npc.core.facts import Pod, Protocol
@@ -41,20 +42,37 @@ class Action(enum.StrEnum):
     PASS = "Pass"  # noqa: S105 - the name in the API
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class PodGroup:
     """Pods with certain labels, in the named namespace or in all that the selector matches."""
 
     namespaces: str | Selector
     pods: Selector
     # Each event looks up many groups.
-    _hash: int = field(init=False, repr=False, compare=False)
+    _hash: int = field(init=False, repr=False)
+    _digest: str = field(init=False, repr=False, default="")
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "_hash", hash((self.namespaces, self.pods)))
 
     def __hash__(self) -> int:
         return self._hash
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, PodGroup) or self._hash != other._hash:
+            return False
+        is_shared = self.pods is other.pods and self.namespaces == other.namespaces
+        return is_shared or self.digest == other.digest
+
+    @property
+    def digest(self) -> str:
+        """It stands for the group. A selector can have a megabyte, and each rule may name it."""
+        if not self._digest:
+            where = self.namespaces
+            text = f"={where}" if isinstance(where, str) else f"~{where.definition()}"
+            digest = blake2b(f"{text}/{self.pods.definition()}".encode(), digest_size=16)
+            object.__setattr__(self, "_digest", digest.hexdigest())
+        return self._digest
 
 
 # It lacks pods whose namespace is not known.

@@ -5,7 +5,6 @@ A selector without any pod is not among them, because its pods may still come.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from weave_npc.core.cluster.groups import PodMasks
@@ -31,11 +30,6 @@ class Futility:
         """It answers only for these policies."""
         groups = [group for policy in policies for group in pod_groups(policy)]
         self._pods, self._host_pods = (PodMasks(e, namespaces, groups) for e in (pods, host_pods))
-        self._having: defaultdict[PortName, int] = defaultdict(int)
-        for bit, pod in enumerate(pods):
-            for port in pod.ports:
-                self._having[PortName(port.name)] |= 1 << bit
-                self._having[PortName(port.name, port.protocol)] |= 1 << bit
 
     def texts(self, policy: Policy) -> tuple[str, ...]:
         """What cannot work. The texts name no pod, so all nodes say the same."""
@@ -68,7 +62,9 @@ class Futility:
             return
         whose = "that the policy selects" if direction is Direction.INGRESS else "among its peers"
         mask = self._pods.of(servers)
-        for port in (each for each in dict.fromkeys(names) if not mask & self._having[each]):
+        for port in (
+            each for each in dict.fromkeys(names) if not mask & self._pods.with_port(each)
+        ):
             kind = f"{port.protocol} port" if port.protocol else "port"
             yield f"no pod {whose} has a {kind} named {port.name!r}"
 
