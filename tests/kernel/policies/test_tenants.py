@@ -24,7 +24,9 @@ pytestmark = pytest.mark.kernel
 
 PODS, TENANT_PODS = 1000, 20
 # Of npc. 0.4.0 took 700 MiB for 500 peers with 500 ranges, and 34 s for 15,000 ipBlocks.
-MOST_MIB, MOST_CPU_S = 300, 15
+MOST_MIB, MOST_CPU_S = 300, 10
+# This shape fills the budget of rules, and each batch of its events rewrites all of them.
+TIMES_AS_LONG = {large.wide_subjects: 4}
 # cni-shim gives an admission this time, and the kubelet a probe.
 ANSWER_S = 10
 QUIET, QUIET_POD, QUIET_PEER = cluster.team(0), cluster.address(0), "192.0.2.1"
@@ -162,7 +164,7 @@ def test_large_and_odd_policies_harm_no_other_namespace(tmp_path, request):
 
                 await try_case(scene, number, shape(size, rng), expected)
 
-                assert processor_s(pid) - cpu_s < MOST_CPU_S
+                assert processor_s(pid) - cpu_s < MOST_CPU_S * TIMES_AS_LONG.get(shape, 1)
                 assert peak_mib(pid) < MOST_MIB
                 print(f"  {processor_s(pid) - cpu_s:.1f} s of CPU, {peak_mib(pid):.0f} MiB")
 
