@@ -143,7 +143,8 @@ def running(name, on, labels):
     """A pod beside the agents."""
     status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     status["containerStatuses"] = [{"name": "weave", "state": {"running": {}}}]
-    return item("Pod", name, "kube-system", labels, status, nodeName=on, hostNetwork=True)
+    spec = {"nodeName": on, "hostNetwork": True, "containers": [{"name": "weave"}]}
+    return item("Pod", name, "kube-system", labels, status, **spec)
 
 
 def objects(edges):
