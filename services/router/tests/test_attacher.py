@@ -135,6 +135,8 @@ async def test_activate_during_prepare_needs_no_second_thread(world: World) -> N
         preparing = asyncio.create_task(router.attacher.prepare(WANTED))
         assert await asyncio.to_thread(kernel.is_entered.wait, 5)
         opening = asyncio.create_task(router.attacher.activate(KEY, 7))
+        # The call starts a task of its own, which needs a second turn of the loop.
+        await asyncio.sleep(0)
         await asyncio.sleep(0)
         kernel.may_end.set()
 
