@@ -16,10 +16,12 @@ from bench.plugin import BenchError
 from bench.policy.large import PODS, SHAPES
 from bench.scale.cluster import Object
 from tests import large_policies
+from tests.waiting import wait_until
 
 # Below the ports of the policies.
 _FIRST_PORT = 700
 _BLOCKED_S, _LIMIT_S = 0.05, 120
+_CLOSED_S, _GONE_S = 1, 600
 _SELECTOR = "labelSelector=large%3Dtrue"
 
 
@@ -34,10 +36,11 @@ def measure(
     for title, (shape, whole) in SHAPES.items():
         for size, network in itertools.product((whole // 10, whole), networks):
             settle()
-            seconds = _delay(network, shape(size, Random(0)), next(ports))
+            port = next(ports)
+            seconds = _delay(network, shape(size, Random(0)), port)
             tell(f"  {title.format(size)}: {network.name} {seconds:.2f} s")
             found[title.format(size)][network.name] = 1000 * seconds
-            network.api.request("DELETE", f"{api.POLICIES}?{_SELECTOR}")
+            _delete(network, port)
     settle()
     return dict(found)
 
@@ -54,6 +57,17 @@ def _add_remote_pods(network: Network) -> None:
             status = api.status(node, f"172.30.{number // 250}.{number % 250 + 1}")
             session.send("PATCH", f"{api.PODS}/{name}/status", status)
             session.answer()
+
+
+def _delete(network: Network, port: int) -> None:
+    """Returns when the port is closed again: an agent that waits for iptables looks idle."""
+
+    def is_closed() -> bool:
+        with Echo(network.pods["stranger-n1"], network.server, port) as echo:
+            return not echo.is_answered(_CLOSED_S)
+
+    network.api.request("DELETE", f"{api.POLICIES}?{_SELECTOR}")
+    wait_until(is_closed, _GONE_S, state=lambda: f"{network.name} keeps a deleted policy")
 
 
 def _delay(network: Network, specs: list[Object], port: int) -> float:
