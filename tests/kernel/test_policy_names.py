@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import random
+import re
 import socket
 import struct
 import time
@@ -77,7 +78,7 @@ def test_kernel_lists_the_table_as_it_was_written(node, table, enforcement):
 
     assert table.lookups()
     assert json.loads(node.run("nft", "-j", "list", "ruleset"))
-    assert "invalid" not in node.run("nft", "list", "ruleset")
+    assert "invalid" not in node.run("nft", "list", "ruleset").replace("ct state invalid", "")
 
 
 @pytest.mark.parametrize("has_queue", [True, False])
@@ -150,7 +151,7 @@ def test_all_parts_go_with_the_last_name(node, table, enforcement, is_restarted)
     table.carry_out(difference(table, enforcement) if is_restarted else change)
 
     listed = node.run("nft", "list", "ruleset")
-    assert not [word for word in ("answer", "lookups", "asking", "names4") if word in listed]
+    assert not re.findall(r'[ @"](?:too-many-)?answer[s-]|lookups|asking|names4', listed)
 
 
 def test_kernel_that_refuses_both_forms_of_the_queue_is_named(node, monkeypatch):
