@@ -77,7 +77,7 @@ _DROP, _RETURN = decide(Code.DROP), decide(Code.RETURN)
 
 
 def judging(*, is_output: bool = False) -> bytes:
-    """The rule of a hook for packets without a connection. What comes back is judged as new."""
+    """Returns the rule for packets without a connection. Those that it returns count as new."""
     return _has_state(_NEW | _INVALID) + decide(Code.JUMP, _OUTPUT if is_output else LOST)
 
 

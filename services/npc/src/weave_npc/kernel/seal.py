@@ -2,7 +2,7 @@
 
 A listing has all rules and elements, but not the state of a limit. So a rule with a limit of one
 packet marks each new table as unsealed at its first packet. npc sends that packet itself, and then
-removes the mark. Nobody does this for a copy, so its connections never get SEALED_LABEL.
+removes the mark. A saved copy keeps the mark, so its connections never get SEALED_LABEL.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ class Listing(NamedTuple):
 
 
 class Withdrawals:
-    """Lives for one absence of npc. An address stays withdrawn, whoever gets it next."""
+    """This state lasts until npc is back. An address stays withdrawn, whoever gets it next."""
 
     def __init__(self, known: Iterable[Prefix]) -> None:
         """`known`: the addresses of pods in the table."""
