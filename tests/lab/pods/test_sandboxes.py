@@ -73,3 +73,48 @@ def test_pod_can_add_a_route_through_its_gateway(pod: Pod) -> None:
     done = pod.exec(["ip", "route", "add", "203.0.113.7/32", "via", "169.254.1.1"])
 
     assert done.returncode == 0, done.stderr
+
+
+def _run(place: Node | Pod, commands: str) -> str:
+    done = place.exec(["sh", "-ec", commands])
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def _answers_by(pod: Pod, client: str) -> str:
+    (route,) = json.loads(_run(pod, f"ip -j route get {client} from {pod.address}"))
+    return str(route["dev"])
+
+
+@pytest.mark.parametrize(
+    "kind",
+    ["link eth0 type macvlan mode bridge", "type veth peer name far"],
+    ids=["macvlan", "veth"],
+)
+def test_second_interface_with_only_an_address_takes_no_answers(
+    n1: Node, pod: Pod, kind: str
+) -> None:
+    """The client of a NodePort may be in the network of that interface."""
+    _run(n1, f"ip link add name net1 netns {pod.record.sandbox.netns} {kind}")
+    if "far" in kind:
+        _run(n1, "ip link set far up")
+    _run(pod, "ip address add 192.168.78.2/24 dev net1; ip link set net1 up")
+
+    wait_until(lambda: _answers_by(pod, "192.168.78.9") == "eth0", 10)
+    _run(pod, "ip link delete net1")
+
+
+def test_networks_inside_a_pod_get_the_answers_of_its_address(pod: Pod) -> None:
+    """A VPN server has such a route to its clients, and Docker such a bridge."""
+    _run(
+        pod,
+        "ip tuntap add tun0 mode tun; ip address add 10.8.0.1 peer 10.8.0.2 dev tun0;"
+        "ip link set tun0 up; ip route add 10.8.0.0/24 via 10.8.0.2;"
+        "ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0;"
+        # The router sees this change last and must repair it.
+        "ip neigh del 169.254.1.1 dev eth0",
+    )
+
+    wait_until(lambda: "169.254.1.1" in _run(pod, "ip neigh show nud permanent"))
+    assert _answers_by(pod, "10.8.0.6") == "tun0"
+    assert _answers_by(pod, "172.17.0.2") == "docker0"

@@ -19,7 +19,9 @@ from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.wire import Request
 from weave_router.core import state
 from weave_router.core.attach.sandbox import GATEWAY
+from weave_router.core.naming import is_link_local
 from weave_router.kernel.netlink import links, lookups, routes, rules
+from weave_router.kernel.netlink.links import FoundLink
 from weave_router.kernel.netlink.lookups import Lookup
 from weave_router.kernel.netlink.routes import FoundRoute
 
@@ -33,6 +35,40 @@ _IN_RANGE = 32_763
 _OTHERWISE = 84_000_000
 # A pod may have any number of rules, but the router reads at most this many.
 MAX_ENTRIES = 1000
+# VPN clients replace the default route by wide ones, such as 0.0.0.0/1 and 2000::/3.
+_WIDE = 7
+# The kinds of devices that lead to a network of the node. Hardware has no kind.
+_CARDS = frozenset({"", "bond", "ipoib", "ipvlan", "macvlan", "macvtap", "vlan"})
+
+
+def is_needed(
+    socket: NetlinkSocket, link: FoundLink, own: Collection[Prefix], found: Iterable[FoundRoute]
+) -> bool:
+    """Whether one of these routes would divert the answers of an interface with these addresses.
+
+    Each route through a second network card does, because a client in its network may also come by
+    a Service. The clients behind a device inside the pod, such as a VPN or Docker's bridge, need
+    their answers there. So such a route counts only if it replaces ours.
+    """
+    others = set()
+    for route in found:
+        is_ours = route.protocol == state.ROUTE_PROTOCOL
+        if route.kind != state.RouteKind.UNICAST or is_ours or is_link_local(route.destination):
+            continue
+        is_set = route.protocol != routes.RTPROT_KERNEL
+        is_wide = route.destination.length <= _WIDE or any(map(route.destination.contains, own))
+        if is_set and (route.table != state.MAIN_TABLE or (is_wide and route.index != link.index)):
+            return True
+        others.add(route.index)
+    devices = (_device(socket, index) for index in others - {link.index})
+    return any(each is not None and _is_card(each, link) for each in devices)
+
+
+def _is_card(device: FoundLink, ours: FoundLink) -> bool:
+    """A veth is one if it ends on the node, too. Any other leads to a container inside the pod."""
+    if device.kind == ours.kind:
+        return device.peer_nsid == ours.peer_nsid
+    return device.kind in _CARDS and not device.is_loopback
 
 
 def separate(
@@ -90,7 +126,7 @@ def tidy() -> None:
     with NetlinkSocket() as socket:
         found = [rule for family in Family for rule in dump(socket, family)]
         indexes = {rule.table - _TABLES for rule in found if rule.table > _TABLES}
-        gone = {_TABLES + index for index in indexes if not _exists(socket, index)}
+        gone = {_TABLES + index for index in indexes if not _device(socket, index)}
         socket.execute_all([lookups.remove(rule) for rule in found if rule.table in gone])
 
 
@@ -109,9 +145,8 @@ def _for_replies(index: int, address: Prefix) -> list[Request]:
     return [*requests, lookups.add(Lookup(family, _BY_SOURCE, table, address))]
 
 
-def _exists(socket: NetlinkSocket, index: int) -> bool:
+def _device(socket: NetlinkSocket, index: int) -> FoundLink | None:
     try:
-        socket.get(links.get_by_index(index))
+        return links.decode(socket.get(links.get_by_index(index)))
     except NetlinkError:
-        return False
-    return True
+        return None

@@ -248,8 +248,9 @@ def _holdings(socket: NetlinkSocket, link: FoundLink) -> dict[str, object]:
     ]
     found_routes = _dump_routes(lambda request: socket.dump_few(request, MAX_ENTRIES))
     rules = [rule for family in Family for rule in own_table.dump(socket, family)]
+    own = frozenset(a.address for a in found_addresses if a.index == link.index)
     return {
-        "addresses": frozenset(a.address for a in found_addresses if a.index == link.index),
+        "addresses": own,
         "other_addresses": frozenset(a.address for a in found_addresses if a.index != link.index),
         "neighbours": frozenset(entry.address for entry in entries if entry is not None),
         "routes": frozenset(
@@ -262,10 +263,7 @@ def _holdings(socket: NetlinkSocket, link: FoundLink) -> dict[str, object]:
             for route in found_routes
             if route.kind in routes.LEADING_KINDS and route.protocol != ROUTE_PROTOCOL
         ),
-        "needs_table": any(
-            _is_set(route) and (route.index, route.table) != (link.index, MAIN_TABLE)
-            for route in found_routes
-        ),
+        "needs_table": own_table.is_needed(socket, link, own, found_routes),
         "is_moved": any(
             _is_set(route)
             and route.index == link.index
