@@ -25,10 +25,13 @@ class Reassembly:
 
     def shrink(self, node: Node) -> None:
         """Leaves memory for little more than the waiting fragments of one sender."""
-        size = FEW_FRAGMENTS * 20_000
-        for bound in ("low", "high"):
-            node.netns.set_sysctl(self.memory.format(bound), str(size))
+        self.resize(node, FEW_FRAGMENTS * 20_000)
         node.netns.set_sysctl(self.time, "2")
+
+    def resize(self, node: Node, size: int) -> None:
+        """Gives the memory this many bytes."""
+        node.netns.set_sysctl(self.memory.format("low"), "0")
+        node.netns.set_sysctl(self.memory.format("high"), str(size))
 
     def address(self, pod: Pod) -> str:
         """A pod's address of this family."""

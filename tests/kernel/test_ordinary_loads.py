@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import socket
+
 import pytest
 
 from tests.kernel import packets, streams
 from tests.kernel.forgeries import PORT, dnat
+from tests.kernel.hostile_packets import packets_counted
 from weave_model.prefix import Prefix
 from weave_router.core.settings import Settings
 
@@ -68,3 +71,48 @@ def test_pod_reaches_100_hosts_of_the_network_of_its_node_at_once(whole, a):
             proxy.sendto(b"are you there", (host, PORT))
 
         assert all(packets.received(backends) for _ in hosts)
+
+
+@pytest.mark.parametrize("outside", ["10.99.0.200", "fd99::200"])
+def test_datagrams_that_complete_have_no_limit(whole, a, outside):
+    """Each is 44 fragments, so a fast machine sends several 100,000 a second."""
+    family, before = packets.family_of(outside), packets_counted(a, "fragments")
+    with (
+        packets.udp_socket(a.pods[0].netns, family=family) as near,
+        packets.udp_socket(whole.outsider, PORT, family),
+    ):
+        for _ in range(1000):
+            near.sendto(bytes(60_000), (outside, PORT))
+
+    assert packets_counted(a, "fragments") == before
+
+
+@pytest.mark.parametrize("network", ["198.18.{}.{}", "2001:db8::{}:{}"])
+def test_hosts_behind_a_device_without_neighbours_have_no_limit(a, network):
+    """A VPN or PPPoE has a route without a gateway, so each host is a next hop."""
+    hosts = [network.format(*divmod(number, 250)) for number in range(750)]
+    before = packets_counted(a, "neighbours")
+    a.netns.run("ip", "tuntap", "add", "vpn0", "mode", "tun")
+    try:
+        a.netns.bring_up("vpn0")
+        a.netns.run(
+            "ip", "route", "add", f"{hosts[0]}/{64 if ':' in network else 16}", "dev", "vpn0"
+        )
+        with packets.udp_socket(a.pods[0].netns, family=packets.family_of(network)) as crawler:
+            for host in hosts:
+                crawler.sendto(b"?", (host, PORT))
+    finally:
+        a.netns.run("ip", "link", "delete", "vpn0")
+
+    assert packets_counted(a, "neighbours") == before
+
+
+def test_pod_tries_400_hosts_of_the_network_of_its_node_at_once(a):
+    before = packets_counted(a, "neighbours")
+    with packets.udp_socket(a.pods[0].netns, family=socket.AF_INET6) as monitor:
+        for number in range(400):
+            monitor.sendto(b"?", (f"fd99::3:{number}", PORT))
+    # The whole machine shares the table.
+    a.netns.run("ip", "-6", "neigh", "flush", "dev", "eth0", "nud", "incomplete")
+
+    assert packets_counted(a, "neighbours") == before

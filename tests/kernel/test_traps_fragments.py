@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Iterator
 
 import pytest
 
-from tests.kernel import packets, streams
+from tests.kernel import packets
 from tests.kernel.cluster import Cluster, Node, Pod
 from tests.kernel.forgeries import PORT, dnat
 from tests.kernel.hostile_packets import FEW_FRAGMENTS, REASSEMBLY, Reassembly, packets_counted
@@ -81,7 +82,7 @@ def test_incomplete_fragments_do_not_block_large_packets(
 
 @pytest.mark.usefixtures("strict")
 @pytest.mark.parametrize("reassembly", REASSEMBLY, ids=str)
-async def test_fragments_to_the_outside_are_limited_also_if_some_datagrams_complete(
+def test_sender_whose_datagrams_complete_is_limited_once_it_fills_the_memory(
     a: Node, reassembly: Reassembly
 ) -> None:
     outside = "10.99.0.200" if reassembly.family is Family.IPV4 else "fd99::200"
@@ -89,49 +90,31 @@ async def test_fragments_to_the_outside_are_limited_also_if_some_datagrams_compl
     node.attachments.adopt(pod.record)
     watch = LimitWatch(node, a.kernel, LimitReport(node))
 
+    def check(memory: int) -> None:
+        reassembly.resize(a, memory)
+        a.netns.call(lambda: asyncio.run(watch.check()))
+
     def dropped() -> int:
         before = packets_counted(a, "fragments")
         send_first_fragments(pod, reassembly.address(pod), outside)
         return packets_counted(a, "fragments") - before
 
+    reassembly.resize(a, 64 << 20)
     # The other end learns from the first answer that the pod's MTU is smaller.
     pod.ping(outside, options=["-s", "3000"])
     assert pod.ping(outside, options=["-s", "3000"])
     with contextlib.closing(watch):
-        await watch.check()
+        check(64 << 20)
         assert dropped() == 0
-        await watch.check()
+        check(64 << 20)
+        assert dropped() == 0
+        check(1 << 19)
         assert dropped() > 0
-        await watch.check()
+        check(1 << 19)
 
     (problem,) = node.problems
     assert problem.text.startswith(str(pod.record.key))
     assert "WEAVE_INCOMPLETE_FRAGMENT_LIMIT" in problem.text
-
-
-@pytest.mark.parametrize("outside", ["10.99.0.200", "fd99::200"])
-async def test_stream_beyond_a_new_limit_loses_only_a_part_and_is_named(
-    whole: Cluster, a: Node, outside: str
-) -> None:
-    family, node = packets.family_of(outside), RouterNode(Settings())
-    watch = LimitWatch(node, a.kernel, LimitReport(node))
-    for each in REASSEMBLY:
-        a.netns.set_sysctl(each.memory.format("high"), str(64 << 20))
-    with (
-        contextlib.closing(watch),
-        packets.udp_socket(a.pods[1].netns, family=family) as near,
-        packets.udp_socket(whole.outsider, PORT, family) as far,
-    ):
-        wait_until(lambda: streams.lost(near, (outside, PORT), far, 0.01) == 0)
-        a.options(settings=Settings(fragment_limit=1000))
-        try:
-            lost = streams.lost(near, (outside, PORT), far, 0.5, rate=1700)
-            await watch.check()
-        finally:
-            a.options(settings=Settings())
-
-    assert 0 < lost < 700
-    assert any("raise WEAVE_FRAGMENT_LIMIT" in problem.text for problem in node.problems)
 
 
 @pytest.mark.parametrize("family", ["ip", "ip6"])

@@ -19,6 +19,7 @@ from tests.kernel.namespaces import Netns
 from tests.waiting import wait_until
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.settings import Settings
 from weave_router.features.limits.core import rules as limits
 
 pytestmark = pytest.mark.kernel
@@ -79,10 +80,35 @@ def test_arp_requests_from_a_tunnel_do_not_fill_the_neighbour_table(a: Node, b: 
 
 
 @pytest.fixture(autouse=True)
-def _no_room(a: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def _no_room(a: Node) -> Iterator[None]:
     """The room that any pod may use is taken."""
-    monkeypatch.setattr(limits, "FREE_NEXT_HOPS", (1, 1))
-    a.reconcile()
+    a.options(settings=Settings(neighbour_limit=1))
+    for name, host in (("free_hops4_1", "192.0.2.1"), ("free_hops6_1", "2001:db8::1")):
+        a.netns.run("nft", f"add element inet weave {name} {{ {host} timeout 1h }}")
+    yield
+    a.options(settings=Settings())
+
+
+@pytest.mark.parametrize("network", ["10.99.0.", "fd99::"])
+def test_pod_gets_the_free_room_once_and_leaves_other_pods_their_share(
+    whole: Cluster, a: Node, network: str
+) -> None:
+    family, room = packets.family_of(network), 60
+    a.options(settings=Settings(neighbour_limit=room))
+    forget_next_hops(a, "explorers", "modest")
+    a.netns.run("ip", "neigh", "flush", "dev", "eth0", "nud", "all")
+    before = neighbours(a.netns, "eth0")
+
+    with packets.udp_socket(a.pods[0].netns, family=family) as scanner:
+        for number in [*range(10, 190)] * 2:
+            scanner.sendto(b"scan", (f"{network}{number}", 9))
+
+    assert room <= neighbours(a.netns, "eth0") - before < room + 1.5 * limits.NEXT_HOPS[1]
+    with packets.udp_socket(whole.outsider, PORT, family) as far:
+        packets.send_datagram(a.pods[1].netns, f"{network}200", PORT, b"one")
+        assert packets.received(far) is not None
+    forget_next_hops(a, "explorers", "modest")
+    a.netns.run("ip", "neigh", "flush", "dev", "eth0", "nud", "all")
 
 
 @pytest.mark.parametrize("network", ["10.99.0", "fd99:"])

@@ -116,11 +116,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Another program on {{ $labels.instance }} keeps undoing changes of the router."
-      - alert: WeaveConnectionsEnded
-        expr: increase(weave_router_ended_connections_total[10m]) > 0
+      - alert: WeaveConnectionsRefused
+        expr: increase(weave_router_dropped_packets_total{reason="connections"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The router on {{ $labels.instance }} ended connections of pods that had too many."
+          summary: "The router on {{ $labels.instance }} refuses new connections of pods that have too many."
       - alert: WeavePacketsDropped
         expr: rate(weave_router_dropped_packets_total[5m]) > 0
         for: 30m

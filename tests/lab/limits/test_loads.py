@@ -254,13 +254,13 @@ def test_stream_loses_nothing_beside_a_pod_that_leaves_fragments_incomplete(made
     """The hostile pod also completes some datagrams, so only the router can tell it apart."""
     hostile = made.add_pod("n1", "hostile", "web")
     flood = (
-        "import socket, struct, sys, time\n"
+        "import socket, struct, sys\n"
         "raw = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW)\n"
         "whole, to = socket.socket(type=socket.SOCK_DGRAM), sys.argv[1]\n"
-        "for n in range(1, 400_000):\n"
+        "for n in range(1, 4_000_000):\n"
         "    head = struct.pack('!BBHHHBBH4x', 0x45, 0, 0, n % 65535 + 1, 0x2000, 64, 200, 0)\n"
         "    raw.sendto(head + socket.inet_aton(to) + bytes(1360), (to, 0))\n"
-        "    if n % 200 == 0: whole.sendto(bytes(2000), (to, 9)); time.sleep(0.005)\n"
+        "    if n % 200 == 0: whole.sendto(bytes(2000), (to, 9))\n"
     )
     with (
         GroupSocket(source, GROUP[0]) as sender,
@@ -277,7 +277,9 @@ def test_stream_loses_nothing_beside_a_pod_that_leaves_fragments_incomplete(made
 def test_pod_that_scans_the_network_of_its_node_is_named(made):
     scanner = made.add_pod("n2", "scanner", "web")
     with GroupSocket(scanner, GROUP[1]) as sender:
-        for number in range(400):
+        for number in range(1500):
             sender.sendto(b"scan", (f"fd99::2:{number}", 9))
+    entries = shell(scanner.node, "ip -6 neigh; ip -6 neigh flush dev eth0 nud incomplete")
 
-    wait_until(lambda: re.search("default/scanner .*NEIGHBOUR_LIMIT", problems(scanner.node)))
+    assert 600 < entries.count("fd99::2:") < 800
+    wait_until(lambda: re.search("default/scanner .*gc_thresh3", problems(scanner.node)))

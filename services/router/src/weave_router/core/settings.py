@@ -194,27 +194,21 @@ class Settings:
         help="percent of the conntrack table at which the router makes room, at the cost of the "
         "pods with the most entries; 0: never",
     )
-    fragment_limit: int = option(
-        40_000,
-        env="WEAVE_FRAGMENT_LIMIT",
-        parse=_parse_limit(1, _MAX_LIMIT),
-        harmless=True,
-        help="IP fragments per second of a sender whose datagrams complete; 0: no limit",
-    )
     incomplete_fragment_limit: int = option(
         1000,
         env="WEAVE_INCOMPLETE_FRAGMENT_LIMIT",
         parse=_parse_limit(1, _MAX_LIMIT),
         harmless=True,
-        help="IP fragments per second of any other sender; 0: as for datagrams that complete",
+        help="IP fragments per second of a sender that completes no datagram, or whose incomplete "
+        "datagrams fill the memory for reassembly; 0: no limit",
     )
-    neighbour_limit: int = option(
-        250,
+    neighbour_limit: int | None = option(
+        None,
         env="WEAVE_NEIGHBOUR_LIMIT",
         parse=_parse_limit(25, _MAX_LIMIT),
         harmless=True,
-        help="hosts in the node's own networks that its pods may open connections to at a time; "
-        "0: no limit",
+        help="hosts in the node's own networks that its pods may open connections to within 5 s; "
+        "default: 5/8 of gc_thresh3; 0: no limit",
     )
     join_limit: int = option(
         10,

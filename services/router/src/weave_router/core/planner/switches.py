@@ -18,14 +18,14 @@ _OFF = "0"
 # The kernel uses the larger value of this and the device's own (ip-sysctl.rst).
 _FILTER_OF_ALL = f"{_CONF}all/rp_filter"
 _TCP_LOOSE = "net/netfilter/nf_conntrack_tcp_loose"
-# Memory for what a sender with the high limit of `fragments` can leave incomplete before the router
-# notices it, at 2.5 kB each. Linux allows 4 MiB and keeps fragments for 30 s, so 60 per second keep
-# it full.
-_FRAGMENT_BYTES, _FRAGMENT_SECONDS = 128 << 20, 3
-_REASSEMBLY_MEMORY = (
-    "net/ipv4/ipfrag_high_thresh",
-    "net/netfilter/nf_conntrack_frag6_high_thresh",
-)
+# Memory for what a sender can leave incomplete before the router notices it, at 2.5 kB for each
+# fragment. Linux allows 4 MiB and keeps fragments for 30 s, so 60 per second keep it full.
+_FRAGMENT_BYTES, FRAGMENT_SECONDS = 128 << 20, 3
+REASSEMBLY_MEMORY = {
+    Family.IPV4: "net/ipv4/ipfrag_high_thresh",
+    Family.IPV6: "net/netfilter/nf_conntrack_frag6_high_thresh",
+}
+_REASSEMBLY_MEMORY = tuple(REASSEMBLY_MEMORY.values())
 _REASSEMBLY_TIME = ("net/ipv4/ipfrag_time", "net/netfilter/nf_conntrack_frag6_timeout")
 # The defaults of Linux.
 _REASSEMBLY_DEFAULTS = {
@@ -112,13 +112,13 @@ def _reassembly(found: KernelState) -> Iterable[Sysctl]:
         if switch.path in _REASSEMBLY_MEMORY:
             yield Sysctl(switch.path, str(max(int(switch.value), _FRAGMENT_BYTES)))
         elif switch.path in _REASSEMBLY_TIME:
-            yield Sysctl(switch.path, str(min(int(switch.value), _FRAGMENT_SECONDS)))
+            yield Sysctl(switch.path, str(min(int(switch.value), FRAGMENT_SECONDS)))
 
 
 def given_back(found: KernelState) -> list[Sysctl]:
     """Settings that return to the kernel's defaults when everything of the router is removed.
     Values that are not ours stay."""
-    ours = {str(_FRAGMENT_BYTES), str(_FRAGMENT_SECONDS)}
+    ours = {str(_FRAGMENT_BYTES), str(FRAGMENT_SECONDS)}
     return [
         Sysctl(switch.path, _REASSEMBLY_DEFAULTS[switch.path])
         for switch in found.sysctls

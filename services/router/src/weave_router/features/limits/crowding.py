@@ -12,12 +12,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from weave_model.prefix import Prefix
-from weave_router.core.rules.census import NO_POD, Pods, Stage
+from weave_router.core.rules.census import NO_POD, Pods
 from weave_router.features.limits.core import rules as limits
 from weave_router.features.limits.core import shares
 from weave_router.features.limits.report import LimitReport
 from weave_router.kernel.api import Kernel
 from weave_router.node.node import Node
+from weave_router.reconcile.threads import run_in
 from weave_runtime.tasks.pulse import pulse
 from weave_runtime.tasks.retried import Retried
 
@@ -27,9 +28,12 @@ _CHECK_S = 1.0
 _REST_S, _GROWTH = limits.HELD_BACK_S / 3, 0.02
 # So many rounds in a row must end near a full table before removing counts as not enough.
 _OVERRUN_ROUNDS = 2
+# A pod could fill the rest of the table while the router reads it, and keep it for days. So if the
+# table will reach the limit in this time, the router reads it early and then watches it closely.
+_AHEAD_S, _CLOSELY_S = 3.0, 0.02
 _RAISE = "raise net.netfilter.nf_conntrack_max"
 _HELD_BACK = (
-    "has too many connections for the conntrack table, so it may open none and may lose some: "
+    "has too many connections for the conntrack table, so it may open no more: "
     f"{_RAISE}, or change WEAVE_CONNTRACK_LIMIT"
 )
 _LARGEST = f"has the most entries in the conntrack table, which is nearly full: {_RAISE}"
@@ -39,8 +43,6 @@ class Crowding:
     """Makes room in the table. Belongs to one event loop."""
 
     def __init__(self, node: Node, kernel: Kernel, report: LimitReport) -> None:
-        # Live connections only.
-        self.ended = 0
         self._node = node
         self._kernel = kernel
         self._report = report
@@ -49,6 +51,7 @@ class Crowding:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="crowding")
         self._rests_until, self._left = 0.0, 0
         self._full_rounds = 0
+        self._used = 0
 
     async def run(self) -> None:
         """Checks the table every second forever."""
@@ -61,8 +64,13 @@ class Crowding:
     async def check(self) -> None:
         """Checks the table once."""
         used, capacity = self._kernel.tracking.load()
-        if self._node.idle or not shares.is_crowded(used, capacity, self._limit):
+        growth, self._used = used - self._used, used
+        if self._node.idle:
+            return
+        if not shares.is_crowded(used, capacity, self._limit):
             self._rests_until, self._full_rounds = 0.0, 0
+            if shares.is_crowded(used + int(growth * _AHEAD_S / _CHECK_S), capacity, self._limit):
+                await self._stop_at_limit(capacity)
             return
         if time.monotonic() < self._rests_until and used < self._left + _GROWTH * capacity:
             return
@@ -77,6 +85,18 @@ class Crowding:
     def close(self) -> None:
         """Waits for the work in progress."""
         self._thread.shutdown()
+
+    async def _stop_at_limit(self, capacity: int) -> None:
+        tracking, pods = self._kernel.tracking, self._pods()
+        census = await run_in(self._thread, lambda: tracking.census(pods))
+        causes = [_host(each) for each in shares.soon_held_back(census, capacity, self._limit)]
+        for _ in range(int(_AHEAD_S / _CLOSELY_S) if causes else 0):
+            if shares.is_crowded(tracking.load()[0], capacity, self._limit):
+                await run_in(self._thread, lambda: self._kernel.hold_back(causes, limits.HELD_BACK))
+                for address in causes:
+                    self._report.of_address(address, _HELD_BACK)
+                return
+            await asyncio.sleep(_CLOSELY_S)
 
     def _pods(self) -> Pods:
         node = self._node
@@ -98,7 +118,7 @@ class Crowding:
         relief = shares.relief(tracking.census(pods), capacity, self._limit, is_overrun=is_overrun)
         self._kernel.hold_back([_host(address) for address in relief.held_back], limits.HELD_BACK)
         if relief.removed:
-            self.ended += tracking.remove_excess(pods, relief.removed)[Stage.LIVE]
+            tracking.remove_excess(pods, relief.removed)
         return relief
 
     def _tell(self, relief: shares.Relief) -> None:

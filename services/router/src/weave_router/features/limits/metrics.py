@@ -8,8 +8,8 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
 
-def collect(drops: Mapping[str, int], ended: int) -> Iterator[Metric]:
-    """`drops`: packets by reason. `ended`: connections."""
+def collect(drops: Mapping[str, int]) -> Iterator[Metric]:
+    """`drops`: packets by reason."""
     dropped = CounterMetricFamily(
         "weave_router_dropped_packets",
         "Packets of pods and hosts that the guard dropped, as of the previous scrape.",
@@ -18,8 +18,3 @@ def collect(drops: Mapping[str, int], ended: int) -> Iterator[Metric]:
     for reason, packets in drops.items():
         dropped.add_metric([reason], packets)
     yield dropped
-    yield CounterMetricFamily(
-        "weave_router_ended_connections",
-        "Live connections that were ended because a pod had too many.",
-        value=ended,
-    )

@@ -13,7 +13,8 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.features.too_big import kernel
 from weave_router.features.too_big.core import rules
-from weave_router.features.too_big.core.message import TooBig
+from weave_router.features.too_big.core.message import TooBig, parse
+from weave_router.kernel.firewall.packet_log import PacketLog
 from weave_router.node.feature import Feature
 from weave_router.router import Router
 from weave_runtime.observability.logs import once_per
@@ -32,7 +33,7 @@ log.addFilter(once_per(600))
 class TooBigErrors(Feature):
     """Belongs to one event loop."""
 
-    def __init__(self, router: Router, errors: kernel.ErrorLog | None) -> None:
+    def __init__(self, router: Router, errors: PacketLog | None) -> None:
         """Without `errors`, only the routine probes find a narrower path."""
         self._driver = router.driver
         self._proc_sys = router.config.proc_sys
@@ -60,11 +61,12 @@ class TooBigErrors(Feature):
         """See `Feature`."""
         return Share(rules.addition if self._errors else rules.without_log)
 
-    def _read(self, errors: kernel.ErrorLog) -> None:
+    def _read(self, errors: PacketLog) -> None:
         # The next large packet repeats a lost error.
         with contextlib.suppress(OSError):
-            for error in errors.read():
-                if self._driver.hint_mtu(error.destination, error.mtu) and error.is_own:
+            for packet, is_own in errors.read():
+                error = parse(packet, is_own=is_own)
+                if error and self._driver.hint_mtu(error.destination, error.mtu) and error.is_own:
                     self._forget(error)
 
     def _forget(self, error: TooBig) -> None:

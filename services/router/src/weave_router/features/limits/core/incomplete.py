@@ -1,8 +1,8 @@
 """Finds the senders whose fragments wait in the kernel for datagrams that never complete.
 
 The kernel does not say whose fragments wait. So `fragments` counts for each sender what goes into
-reassembly and what comes out. The difference in bytes shows large fragments that stay. Only the
-last fragment of a datagram may be small, so these are counted one by one.
+reassembly and what comes out. The difference in bytes shows large fragments that stay. Short ones
+are counted one by one: a datagram has one, unless a router has divided its fragments again.
 """
 
 from __future__ import annotations
@@ -17,6 +17,10 @@ Counts = Mapping[bytes, tuple[int, int]]
 _HEADERS = {4: (20, 20), 16: (48, 40)}
 # So many bytes count as one fragment.
 _FRAGMENT_BYTES = 1024
+# The memory that such a fragment takes.
+_MEMORY_BYTES = 2048
+# The part of the memory from which it counts as filling up. The rest lasts until the router acts.
+_FILLING = 1 / 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,14 +31,20 @@ class Reading:
     at: float
     completed_before: Counts = field(default_factory=dict)
     arrived: Counts = field(default_factory=dict)
-    ended: Counts = field(default_factory=dict)
+    short: Counts = field(default_factory=dict)
     completed_after: Counts = field(default_factory=dict)
 
 
-def wasteful(before: Reading, now: Reading, rate: int) -> list[bytes]:
-    """The senders that left the most, so that the others left at most `rate` fragments a second."""
+def wasteful(before: Reading, now: Reading, used: int | None, capacity: int) -> list[bytes]:
+    """The senders of one family that fill the memory, with those that left the most first.
+
+    `before` is as old as the oldest waiting fragment. `used` and `capacity` are bytes of memory.
+    None: only the counters tell.
+    """
+    if used is not None and used < _FILLING * capacity:
+        return []
     left = {sender: _left(before, now, sender) for sender in now.arrived}
-    excess, found = sum(left.values()) - rate * (now.at - before.at), []
+    excess, found = sum(left.values()) - _FILLING * capacity / _MEMORY_BYTES, []
     for sender in sorted(left, key=lambda each: -left[each]):
         if excess <= 0:
             break
@@ -56,4 +66,4 @@ def _left(before: Reading, now: Reading, sender: bytes) -> int:
     datagrams, bytes_out = since(before.completed_before, now.completed_after)
     of_fragment, of_datagram = _HEADERS[len(sender)]
     payload = bytes_in - fragments * of_fragment - (bytes_out - datagrams * of_datagram)
-    return max(0, payload // _FRAGMENT_BYTES, since(before.ended, now.ended)[0] - datagrams)
+    return max(0, payload // _FRAGMENT_BYTES, since(before.short, now.short)[0] - datagrams)

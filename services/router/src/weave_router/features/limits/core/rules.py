@@ -2,10 +2,11 @@
 
 - **Reassembly.** See `fragments`.
 - **Neighbours.** A pod that sends to many addresses of the host's own networks creates an entry for
-  each. While there is room, any pod may use it. Beyond that, a pod may try only a few new next hops
-  per second, and all pods together some more. A pod with few next hops does not depend on the
-  others. The rules check each packet, not only the first of a connection: a pod could open
-  connections slowly and then use them all at once.
+  each. A set of limited size has the next hops whose entries the kernel cannot give up yet. While
+  it has room, any pod may use that. Then a pod may try only a few new next hops per second, and all
+  pods together some more. A pod with few next hops does not depend on the others. The rules check
+  each packet, not only the first of a connection: a pod could open connections slowly and then use
+  them all at once.
 - **Tracked connections.** Pods that had too many may open no new ones for some time, see `shares`.
 
 Elements of these sets expire.
@@ -14,6 +15,7 @@ Elements of these sets expire.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from weave_model.prefix import Family
 from weave_router.core import naming
@@ -22,19 +24,19 @@ from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMPV6, TO_OUTSIDE, over
 from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.rules.ruleset import COUNTERS as GUARD_COUNTERS
-from weave_router.core.settings import Settings
 from weave_router.features.limits.core import fragments
 
-# Per second, and as a burst, with the default of `neighbour_limit`: while there is room.
-# The kernel keeps 1,024 entries by default. When they are too many, it removes those that are older
-# than 5 s.
-FREE_NEXT_HOPS = (40, 250)
-# Beyond that: of each pod, of each pod without the others, and of all pods beyond that.
+# The default size of the kernel's table. When it is full, entries go that are older than 5 s.
+USUAL_NEIGHBOURS = 1024
+# The part of it that pods use freely.
+_FREE = 5 / 8
+# Beyond that, per second and as a burst: of each pod, of each pod without the others, and of all
+# pods beyond that.
 NEXT_HOPS = (10, 50)
 OWN_NEXT_HOPS = (1, 4)
 SHARED_NEXT_HOPS = (20, 75)
-# How long a next hop stays known. Use does not prolong this. So in 5 s one pod uses at most 800
-# entries, and all pods together 925 and 14 for each pod.
+# How long a next hop stays known. Beyond the free part, use does not prolong this. So one pod uses
+# at most 150 further entries, and all pods together 275 and 14 for each pod.
 NEXT_HOP_S = 5
 # The set of links whose pods have lost packets to these limits.
 LIMITED = "next_hops_limited"
@@ -46,14 +48,18 @@ GUEST_METERS = ("egress_explorers", "egress_modest")
 HELD_BACK_S = 10
 HELD_BACK = "held_back"
 
+# linux/if_arp.h
+_ETHERNET, _INFINIBAND = 1, 32
 _TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
+
+
+def _next_hops(family: Family, size: int) -> str:
+    return f"type {_TYPE[family]}; size {size}; flags dynamic, timeout; timeout {NEXT_HOP_S}s"
+
+
 SETS: Mapping[str, str] = {
     **fragments.SETS,
-    **{
-        f"next_hops{f}": f"type {_TYPE[f]}; size 4096; flags dynamic, timeout; "
-        f"timeout {NEXT_HOP_S}s"
-        for f in Family
-    },
+    **{f"next_hops{f}": _next_hops(f, 4096) for f in Family},
     **{
         f"held_back{f}": f"type {_TYPE[f]}; size 4096; flags timeout; timeout {HELD_BACK_S}s"
         for f in Family
@@ -67,24 +73,38 @@ SETS: Mapping[str, str] = {
 COUNTERS = (*GUARD_COUNTERS, "fragments", "neighbours", "connections", "joins", "broadcasts")
 
 
-def addition(options: RulesetOptions) -> Addition:
-    """One chain for each limit, and those behind it."""
-    return Addition(
-        "limits",
-        {
-            Anchor.NEW_FROM_LAST: _held_back(),
-            Anchor.GUARD_FWD_LEAVING: [f"{TO_OUTSIDE} iifgroup {naming.POD_GROUP} goto leaving"],
-        },
-        [
-            *fragments.chains(options),
-            Chain("strays", _strays()),
-            Chain("neighbours", _neighbours(options)),
-            Chain("few_neighbours", _few_neighbours(options)),
-            Chain("leaving", _leaving(options)),
-        ],
-        SETS,
-        [f"counter {name} {{ }}" for name in COUNTERS if name not in GUARD_COUNTERS],
-    )
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """The `FeatureRules` for a kernel with neighbour tables of these sizes, one for each family."""
+
+    neighbours: tuple[int, ...] = (USUAL_NEIGHBOURS, USUAL_NEIGHBOURS)
+    # The router listens to `fragments.LOG_GROUP`.
+    has_alarm: bool = False
+
+    def __call__(self, options: RulesetOptions) -> Addition:
+        """One chain for each limit, and those behind it."""
+        chosen = options.settings.neighbour_limit
+        sizes = {f: chosen or int(n * _FREE) for f, n in zip(Family, self.neighbours, strict=True)}
+        # The kernel cannot change the size of a set.
+        free = {f: f"free_hops{f}_{size}" for f, size in sizes.items()}
+        return Addition(
+            "limits",
+            {
+                Anchor.NEW_FROM_LAST: _held_back(),
+                Anchor.GUARD_FWD_LEAVING: [
+                    f"{TO_OUTSIDE} iifgroup {naming.POD_GROUP} goto leaving"
+                ],
+            },
+            [
+                *fragments.chains(options, has_alarm=self.has_alarm),
+                Chain("strays", _strays()),
+                Chain("neighbours", _neighbours(free)),
+                Chain("few_neighbours", _few_neighbours()),
+                Chain("leaving", _leaving(options)),
+            ],
+            {**SETS, **{free[f]: _next_hops(f, sizes[f]) for f in Family}},
+            [f"counter {name} {{ }}" for name in COUNTERS if name not in GUARD_COUNTERS],
+        )
 
 
 def _held_back() -> list[str]:
@@ -101,7 +121,7 @@ def _leaving(options: RulesetOptions) -> list[str]:
         # The next hop has answered.
         "ct status seen-reply accept",
         "ct state invalid,untracked jump strays",
-        *when(options.settings.neighbour_limit, "goto neighbours"),
+        *when(options.settings.neighbour_limit != 0, "goto neighbours"),
     ]
 
 
@@ -118,31 +138,31 @@ def _strays() -> list[str]:
     ]
 
 
-def _neighbours(options: RulesetOptions) -> list[str]:
-    encryption, settings = options.encryption, options.settings
+def _neighbours(free: Mapping[Family, str]) -> list[str]:
     hops = {f: f"rt {HEADER[f]} nexthop" for f in Family}
     return [
-        # Their routes have no gateway, so each remote pod would count as a next hop.
-        *when(encryption.is_process, *(f'oifname "{name}" accept' for name in encryption.devices)),
+        # Other devices, such as those of a VPN or PPPoE, resolve no neighbours.
+        f"meta oiftype != {{ {_ETHERNET}, {_INFINIBAND} }} accept",
         *(f"{hops[f]} @next_hops{f} accept" for f in Family),
         *(f"{hops[f]} @peers{f} accept" for f in Family),
-        f"{_beyond(FREE_NEXT_HOPS, settings)} jump few_neighbours",
+        # The rule ends before its verdict if the set is full.
+        *(f"update @{free[f]} {{ {hops[f]} }} accept" for f in Family),
+        "jump few_neighbours",
         *(f"update @next_hops{f} {{ {hops[f]} }}" for f in Family),
     ]
 
 
-def _few_neighbours(options: RulesetOptions) -> list[str]:
-    of_links = of_one_pod(options.settings, "iifname", "explorers", "modest", LIMITED)
-    return [Anchor.FEW_NEIGHBOURS_FIRST, *of_links]
+def _few_neighbours() -> list[str]:
+    return [Anchor.FEW_NEIGHBOURS_FIRST, *of_one_pod("iifname", "explorers", "modest", LIMITED)]
 
 
-def of_one_pod(settings: Settings, pod: str, explorers: str, modest: str, hit: str) -> list[str]:
+def of_one_pod(pod: str, explorers: str, modest: str, hit: str) -> list[str]:
     """The rules beyond the free next hops. `pod` is the key of the three sets."""
     count = f"update @{hit} {{ {pod} }} counter name neighbours"
-    own, shared = over(*OWN_NEXT_HOPS), _beyond(SHARED_NEXT_HOPS, settings)
+    own, shared = over(*OWN_NEXT_HOPS), over(*SHARED_NEXT_HOPS)
     return [
         drop(
-            f"update @{explorers} {{ {pod} {_beyond(NEXT_HOPS, settings)} }} {count}",
+            f"update @{explorers} {{ {pod} {over(*NEXT_HOPS)} }} {count}",
             "the pod tries too many new next hops",
         ),
         drop(
@@ -150,8 +170,3 @@ def of_one_pod(settings: Settings, pod: str, explorers: str, modest: str, hit: s
             "the pods of the node together try too many new next hops",
         ),
     ]
-
-
-def _beyond(default: tuple[int, int], settings: Settings) -> str:
-    scaled = (each * settings.neighbour_limit // Settings.neighbour_limit for each in default)
-    return over(*(max(1, each) for each in scaled))

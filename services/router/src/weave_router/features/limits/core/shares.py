@@ -6,10 +6,9 @@ step is taken only if those before it are not enough, and begins with the pods t
 1. Entries of closed connections go, the older ones first.
 2. Entries go that the kernel itself would give up: single exchanges, then unanswered packets.
 3. Pods may open no connections.
-4. Halfway from the limit to a full table, they lose live connections.
 
-Only a pod that has opened the connections is held back or loses live ones. Entries without a pod
-stay.
+No live connection ends. Only a pod that has opened the connections is held back. Entries without a
+pod stay.
 """
 
 from __future__ import annotations
@@ -29,8 +28,12 @@ MARGIN = 0.2
 FLOOR, HIGHEST_FLOOR = 1 / 64, 1 / 4
 
 
-_CLOSED = [Stage.FORGOTTEN, Stage.CLOSED]
-_UNASSURED = [Stage.EXCHANGED, Stage.UNANSWERED, Stage.RECENT]
+# The stages that go, each with what an address keeps. A recent entry may still get its answer.
+_STEPS = (
+    ([Stage.FORGOTTEN, Stage.CLOSED], 0.0),
+    ([Stage.EXCHANGED, Stage.UNANSWERED], FLOOR),
+    ([Stage.RECENT], HIGHEST_FLOOR),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +51,14 @@ def is_crowded(used: int, capacity: int, limit: float) -> bool:
 
 
 def is_critical(used: int, capacity: int, limit: float) -> bool:
-    """Whether the last step is due."""
+    """Whether the table is halfway from the limit to full."""
     return is_crowded(used, capacity, (1 + limit) / 2)
 
 
 def relief(census: Census, capacity: int, limit: float, *, is_overrun: bool = False) -> Relief:
     """`is_overrun`: entries come faster than they are removed, so all count as if they stayed."""
     entries, removed = Counter(census), Counter[tuple[Holder, Stage]]()
-    for stages, floor in ((_CLOSED, 0.0), (_UNASSURED, FLOOR)):
+    for stages, floor in _STEPS:
         used = entries.total() - removed.total()
         if is_crowded(used, capacity, limit):
             counts = _totals({key: n for key, n in entries.items() if key[1] in stages})
@@ -64,14 +67,17 @@ def relief(census: Census, capacity: int, limit: float, *, is_overrun: bool = Fa
             for holder, count in _excess(counts, wanted, floor * capacity).items():
                 removed += _take(entries, holder, count, stages)
     left, all_ = _totals(entries - removed), _totals(entries)
-    if is_critical(left.total(), capacity, limit):
-        for holder, count in _causes(left, capacity, limit).items():
-            removed += _take(entries - removed, holder, count, list(Stage))
     judged = all_ if is_overrun else left
     is_short = is_crowded(judged.total(), capacity, limit)
     held = _causes(judged, capacity, limit - MARGIN / 2) if is_short else {}
     largest = max(all_, key=all_.__getitem__, default=NO_POD)
     return Relief(removed, frozenset(holder.address for holder in held), largest)
+
+
+def soon_held_back(census: Census, capacity: int, limit: float) -> frozenset[bytes]:
+    """The pods to hold back when the table has grown to the limit in these proportions."""
+    factor = limit * capacity / max(1, sum(census.values()))
+    return relief({key: ceil(n * factor) for key, n in census.items()}, capacity, limit).held_back
 
 
 def _totals(census: Census) -> Counter[Holder]:
