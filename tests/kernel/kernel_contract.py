@@ -206,3 +206,16 @@ def test_reset_removes_all_objects_of_the_router(rig: Rig) -> None:
 
     assert left == []
     assert replace(rig.found(), sysctls=frozenset()) == KernelState()
+
+
+def test_fill_gives_a_set_exactly_these_keys_and_needs_no_table(rig: Rig) -> None:
+    rig.do(lambda: rig.kernel.fill({"taken_udp": {b"\0\x35"}}))
+    rig.reconcile(inputs())
+    assert not rig.do(lambda: rig.kernel.noted("taken_udp"))
+
+    for keys in ({b"\0\x35", b"\0\x7b"}, {b"\0\x7b", b"\1\0"}):
+        rig.do(lambda keys=keys: rig.kernel.fill({"taken_udp": keys}))
+
+        assert rig.do(lambda: rig.kernel.noted("taken_udp")).keys() == keys
+    rig.reconcile(inputs())
+    assert rig.do(lambda: rig.kernel.noted("taken_udp")).keys() == keys

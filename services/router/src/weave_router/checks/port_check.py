@@ -152,8 +152,6 @@ def _generation() -> int:
 
 
 def _api_ports(address: Prefix) -> list[int]:
-    with NetlinkSocket(listeners.NETLINK_SOCK_DIAG) as kernel:
-        messages = [each for f in Family for each in kernel.dump(listeners.dump("TCP", f))]
-    found = filter(None, (listeners.decode(message, "TCP") for message in messages))
+    found = (each for each in listeners.of_this_namespace() if each.protocol == "TCP")
     ports = {each.port for each in found if each.address == address or not each.address.address}
     return sorted(ports.intersection(_API_PORTS))

@@ -14,6 +14,7 @@ from typing import Protocol
 from weave_model.prefix import Prefix
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
+from weave_router.core.attach.view import Listener
 from weave_router.core.changes.diff import Operation
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.planner.wireguard import Found as WireguardFound
@@ -109,6 +110,15 @@ class Kernel(Protocol):
 
     def hold_back(self, addresses: Collection[Prefix], stem: str) -> None:
         """Puts these addresses into the sets of a limit for some seconds. Raises KernelRefused."""
+        ...
+
+    def fill(self, keys: Mapping[str, set[bytes]]) -> None:
+        """Gives these sets, which the plan leaves out, exactly these keys. Does nothing while the
+        table is gone. Raises KernelRefused."""
+        ...
+
+    def listeners(self) -> list[Listener]:
+        """The sockets of the host that wait for TCP or UDP from anyone. Raises KernelRefused."""
         ...
 
     def inspect(

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from weave_model.prefix import Prefix
 from weave_netlink.listener import Listener
 from weave_netlink.socket import NETLINK_NETFILTER, NETLINK_ROUTE, NetlinkSocket
+from weave_router.core.attach import view
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
 from weave_router.core.changes.diff import Operation, UpdateSets
@@ -37,6 +38,7 @@ from weave_router.kernel.host.ports import own_ports
 from weave_router.kernel.host.state_reader import StateReader, is_pod_link
 from weave_router.kernel.host.state_writer import StateWriter
 from weave_router.kernel.host.watch import Watch
+from weave_router.kernel.netlink import listeners
 from weave_router.kernel.pod_link import Attached, PodFound, PodLink
 from weave_router.kernel.pods import found_pods, namespace
 from weave_router.kernel.pods.pod_links import PodLinks
@@ -169,6 +171,20 @@ class LinuxKernel:
             self._firewall.table.hold_back(addresses, stem)
         except NftablesError as error:
             raise KernelRefused(f"cannot hold back {len(addresses)} pods: {error}") from error
+
+    def fill(self, keys: Mapping[str, set[bytes]]) -> None:
+        """See `api.Kernel`."""
+        try:
+            self._firewall.nft.fill(ruleset.TABLE, keys)
+        except NftablesError as error:
+            raise KernelRefused(f"cannot write the sets {', '.join(keys)}: {error}") from error
+
+    def listeners(self) -> list[view.Listener]:
+        """See `api.Kernel`."""
+        try:
+            return listeners.of_this_namespace()
+        except OSError as error:
+            raise KernelRefused(f"cannot list the sockets of the host: {error}") from error
 
     def inspect(
         self, netns_path: str, link: str, known: SandboxIdentity | None = None

@@ -10,6 +10,7 @@ from typing import TypeVar
 from weave_model.prefix import Prefix
 from weave_router.core.attach.identity import SandboxIdentity
 from weave_router.core.attach.sandbox import SandboxFound
+from weave_router.core.attach.view import Listener
 from weave_router.core.changes.diff import Add, Change, LoadRuleset, Operation, Remove, UpdateSets
 from weave_router.core.errors import KernelRefused
 from weave_router.core.planner.overlap import HostRoute
@@ -158,6 +159,15 @@ class FakeKernel:
         """See `api.Kernel`."""
         for address in addresses:
             self.firewall.noted.setdefault(f"{stem}{address.family}", {})[address.to_bytes()] = 0, 0
+
+    def fill(self, keys: Mapping[str, set[bytes]]) -> None:
+        """See `api.Kernel`."""
+        if self.firewall.ruleset:
+            self.firewall.noted |= {name: dict.fromkeys(of, (0, 0)) for name, of in keys.items()}
+
+    def listeners(self) -> list[Listener]:
+        """See `api.Kernel`."""
+        return []
 
     def inspect(
         self, netns_path: str, link: str, known: SandboxIdentity | None = None

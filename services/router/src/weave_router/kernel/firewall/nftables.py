@@ -21,10 +21,10 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from weave_netlink.nftables import Kind
+from weave_netlink.nftables import Kind, Messages, element
 from weave_netlink.transactions import TransactionSocket
 from weave_router.kernel.firewall import library, objects
 from weave_router.kernel.firewall.library import NftablesError
@@ -94,6 +94,22 @@ class Nftables:
         family, table_name = table.split()
         with self._turn():
             return objects.elements(self._socket, family, table_name, name)
+
+    def fill(self, table: str, keys: Mapping[str, set[bytes]]) -> None:
+        """Gives sets of a table of the family inet exactly these keys, unless they are gone."""
+        messages = Messages(table.split()[1])
+        with self._turn():
+            requests = []
+            for name, wanted in keys.items():
+                found = self.elements(table, name).keys()
+                requests += messages.delete_elements(name, map(element, found - wanted))
+                requests += messages.add_elements(name, map(element, wanted - found))
+            try:
+                if requests:
+                    self._socket.commit(requests)
+            except OSError as error:
+                if error.errno != errno.ENOENT:
+                    raise
 
     def remove(self, table: str) -> None:
         """Removes the table. Idempotent."""

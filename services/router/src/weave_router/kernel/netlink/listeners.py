@@ -8,6 +8,7 @@ import struct
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
+from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Message, Request
 from weave_router.core.attach.view import Listener
 
@@ -30,6 +31,14 @@ def dump(protocol: str, family: Family) -> Request:
     """All waiting sockets of a protocol and a family."""
     payload = _REQUEST.pack(AF[family], PROTOCOLS[protocol], 0, 0, _STATES[protocol])
     return Request(_SOCK_DIAG_BY_FAMILY, 0, payload, f"{protocol} sockets")
+
+
+def of_this_namespace() -> list[Listener]:
+    """The sockets that the calling thread sees. Raises OSError."""
+    with NetlinkSocket(NETLINK_SOCK_DIAG) as kernel:
+        dumps = [(each, kernel.dump(dump(each, f))) for each in PROTOCOLS for f in Family]
+    found = (decode(message, protocol) for protocol, messages in dumps for message in messages)
+    return list(filter(None, found))
 
 
 def decode(message: Message, protocol: str) -> Listener | None:

@@ -1,0 +1,1 @@
+"""What the feature decides, without I/O."""
