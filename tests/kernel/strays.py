@@ -12,11 +12,11 @@ from tests.kernel.packets import tcp_segment
 _REPAIR, _REPAIR_QUEUE, _QUEUE_SEQUENCE = 19, 20, 21
 _RECEIVE_QUEUE, _SEND_QUEUE = 1, 2
 _OFF_WITHOUT_PROBE = -1
-_ACK = 0x10
+_FIN, _ACK = 0x01, 0x10
 _AHEAD = 1 << 28
 
 
-def send_stray(space: Netns, end: socket.socket) -> None:
+def send_stray(space: Netns, end: socket.socket, *, fin: bool = False) -> None:
     """Sends it in the name of this end, which no other thread may use meanwhile."""
     (source, port), (target, target_port) = (
         (address.removeprefix("::ffff:"), number)
@@ -24,7 +24,7 @@ def send_stray(space: Netns, end: socket.socket) -> None:
     )
     sent, received = _numbers(end)
     numbers = (sent + _AHEAD) % (1 << 32), received
-    segment = tcp_segment(source, target, (port, target_port), numbers, _ACK)
+    segment = tcp_segment(source, target, (port, target_port), numbers, _ACK | _FIN * fin)
     family = socket.AF_INET6 if ":" in source else socket.AF_INET
     with space.call(lambda: socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_TCP)) as raw:
         raw.bind((source, 0))

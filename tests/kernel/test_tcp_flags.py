@@ -176,7 +176,8 @@ def test_a_small_mss_is_not_raised(ends, v):
 )
 def test_a_translated_connection_survives_a_stray_segment(ends, v, case, sender):
     with connection(ends, v, *case) as pair:
-        send_stray(ends[case[2 * sender]].space, pair[sender])
+        for fin in (True, False):
+            send_stray(ends[case[2 * sender]].space, pair[sender], fin=fin)
 
         exchange(*pair)
 
@@ -209,6 +210,7 @@ def test_a_connection_that_a_reboot_has_lost_gets_a_reset(made, ends, v, client,
     node, setting = made.nodes[0], "net/netfilter/nf_conntrack_tcp_loose"
     node.netns.set_sysctl(setting, loose)
     node.reconcile()
+    node.kernel.fill({"taken_tcp": {PORT.to_bytes(2)}})
     try:
         with connection(ends, v, client, "to", server) as (near, far):
             far.setsockopt(socket.IPPROTO_TCP, 19, 1)
@@ -219,6 +221,7 @@ def test_a_connection_that_a_reboot_has_lost_gets_a_reset(made, ends, v, client,
             with pytest.raises(OSError, match=f"Errno {errno.ECONNRESET}"):
                 near.recv(1)
     finally:
+        node.kernel.fill({"taken_tcp": set()})
         node.netns.set_sysctl(setting, "1")
         node.reconcile()
 

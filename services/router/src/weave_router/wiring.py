@@ -29,6 +29,7 @@ from weave_router.core.errors import KernelRefused
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.probes import ProbeKind
 from weave_router.core.planner.inputs import Endpoint
+from weave_router.features.deleted_pods.feature import DeletedPods
 from weave_router.features.egress import chart_values
 from weave_router.features.egress.feature import Egress
 from weave_router.features.fast_path.feature import FastPath
@@ -36,11 +37,14 @@ from weave_router.features.fast_path.kernel.api import Datapath
 from weave_router.features.fast_path.kernel.holder import HeldPrograms
 from weave_router.features.host_ports.feature import HostPorts
 from weave_router.features.limits.feature import Limits
+from weave_router.features.limits.watch import open_alarm
 from weave_router.features.migration.feature import Migration
 from weave_router.features.multicast.feature import Multicast
+from weave_router.features.taken_ports.feature import TakenPorts
 from weave_router.features.too_big.feature import TooBigErrors
-from weave_router.features.too_big.kernel import ErrorLog, open_log
+from weave_router.features.too_big.kernel import open_errors
 from weave_router.kernel.event_source import Concern
+from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
 from weave_router.kernel.probes.direct_echo import DatagramEcho, SynEcho
@@ -79,10 +83,10 @@ log = logging.getLogger(__name__)
 
 
 def features(
-    router: Router, live: chart_values.Live, datapath: Datapath, errors: ErrorLog | None = None
+    router: Router, live: chart_values.Live, datapath: Datapath, nft: Nftables | None = None
 ) -> list[Feature]:
-    """All features, in the order in which they start and are reset."""
-    limits = Limits(router)
+    """All features, in the order in which they start and are reset. Without `nft`, no rule logs."""
+    limits = Limits(router, open_alarm(nft) if nft else None)
     return [
         Migration(router),
         limits,
@@ -90,7 +94,9 @@ def features(
         Egress(router, live),
         HostPorts(router),
         Multicast(router, limits.report),
-        TooBigErrors(router, errors),
+        TooBigErrors(router, open_errors(nft) if nft else None),
+        DeletedPods(router),
+        TakenPorts(router),
     ]
 
 
@@ -123,7 +129,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         monitor = stack.enter_context(Monitor())
         router = Router(config, kernel, records, monitor)
         programs = HeldPrograms(config.programs, kernel.nft)
-        router.node.features = features(router, live, programs, open_log(kernel.nft))
+        router.node.features = features(router, live, programs, kernel.nft)
         stack.push_async_callback(router.close)
         supervisor.start("kernel options", options.report(router.node.problems))
         fallback = PolicyFallback(config.run_dir, router.node.problems, monitor)

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping
 from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.rules.chain import Chain, PortChange, drop, when
+from weave_router.core.rules.source_ports import TAKEN
 
 # The ports of invalid segments for the node. Its reset follows at once.
 SETS: Mapping[str, str] = {
@@ -75,6 +76,8 @@ def _syn_in(smallest_mtu: int) -> Iterator[str]:
 def _invalid_in() -> list[str]:
     return [
         drop(f"{_BARE_RESET} {_FROM_POD}", _STRAY),
-        # A FIN or a SYN-ACK is also invalid if conntrack has forgotten its connection.
-        "tcp flags & (fin | syn) == 0 update @invalid_ports { tcp sport . tcp dport }",
+        # A FIN or a SYN-ACK is also invalid if conntrack has forgotten its connection. A server of
+        # the node must answer these, and no translated connection has its port.
+        f"tcp flags & fin != 0 tcp dport @{TAKEN['tcp']} return",
+        "tcp flags & syn == 0 update @invalid_ports { tcp sport . tcp dport }",
     ]

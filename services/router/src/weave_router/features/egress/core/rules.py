@@ -23,6 +23,7 @@ from typing import NamedTuple
 from weave_model.egress import MAX_ENTRIES, Entry, bare
 from weave_model.prefix import Family, Prefix, coalesce
 from weave_router.core import naming
+from weave_router.core.rules import source_ports
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.expressions import HEADER, ICMP, ICMPV6, TO_OUTSIDE, TUNNELS, hook
@@ -122,8 +123,11 @@ def addition(at: Situation) -> Addition:
         *(each.guests() for each in rules),
     ]
     substitutes = [
-        f'oifname "{device}" rt {HEADER[address.family]} nexthop {network} {_snat(address)}'
+        rule
         for device, network, address in at.substitutes
+        for rule in _snat(
+            f'oifname "{device}" rt {HEADER[address.family]} nexthop {network}', address
+        )
     ]
     return Addition(
         "egress",
@@ -228,10 +232,7 @@ class _Rules:
         """All guests come from one device, so their limits are by address."""
         match = f"meta nfproto ipv{self._f} iifname {self._at.tunnels} "
         sets = (f"{stem}{self._f}" for stem in (*limits.GUEST_METERS, limits.GUESTS))
-        return [
-            *(match + rule for rule in limits.of_one_pod(self._at.settings, self._from, *sets)),
-            f"{match}return",
-        ]
+        return [*(match + rule for rule in limits.of_one_pod(self._from, *sets)), f"{match}return"]
 
     def source(self) -> Iterator[str]:
         ours = f"{self._from} {self._all}"
@@ -240,7 +241,7 @@ class _Rules:
         yield f"{ours} oifname {self._at.tunnels} {self._to} != {self._universe} {kept}"
         for number, entry in self._entries:
             if held := self._held(entry):
-                yield f"{ours} {_has_mark(number)} {_snat(held[0])}"
+                yield from _snat(f"{ours} {_has_mark(number)}", held[0])
 
     def check(self) -> Iterator[str]:
         of_pod = f"ct direction original ct original {self._from} {self._universe}"
@@ -333,8 +334,8 @@ def _marking(mark: int) -> str:
     return f"meta mark set meta mark and {0xFFFFFFFF ^ EGRESS_MASK:#010x} or {mark:#010x} accept"
 
 
-def _snat(address: Prefix) -> str:
-    return f"snat {HEADER[address.family]} to {bare(address)} fully-random"
+def _snat(match: str, address: Prefix) -> Iterator[str]:
+    return source_ports.translations(f"snat {HEADER[address.family]} to {bare(address)}", match)
 
 
 def _listed(networks: Iterable[Prefix]) -> str:
