@@ -131,7 +131,7 @@ def test_pods_cannot_reach_mesh_ports_at_any_address_of_a_node(
     try:
         assert not connects()
 
-        a.forget_rule("new_out", "tcp dport 6783 drop")
+        b.forget_rule("mesh_in", "<= 30")
         assert connects()
     finally:
         b.netns.run("ip", "addr", "del", f"{address}/{length}", "dev", "eth0")
@@ -220,7 +220,7 @@ def connected(client: Pod, server: Pod, address: str, live: int, closed: int) ->
 
 
 @pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
-async def test_pod_that_fills_connection_tracking_loses_live_connections_last(
+async def test_pod_that_fills_connection_tracking_keeps_its_live_connections(
     c: Node, b: Node, monkeypatch: pytest.MonkeyPatch, family: int
 ) -> None:
     # This node is in no other test, because the pod stays held back for a few seconds.
@@ -252,9 +252,9 @@ async def test_pod_that_fills_connection_tracking_loses_live_connections_last(
 
         assert await stages_after_check(1000) == [200, 101, 100]
         assert await stages_after_check(420) == [93, 101, 100]
-        assert await stages_after_check(200) == [0, 40, 100]
+        assert await stages_after_check(200) == [0, 50, 100]
         assert hostile.ping(far)
-        assert await stages_after_check(100) == [0, 0, 90]
+        assert await stages_after_check(100) == [0, 25, 100]
 
     assert not hostile.ping(far)
     assert victim.ping(far)

@@ -59,14 +59,14 @@ def underlay(node):
     return text(node.peer.underlay[0])
 
 
-def forgery_arrives(sender, target, source, place, *, is_second=False):
+def forgery_arrives(sender, target, source, place, *, behind=b""):
     """Whether the first pod of `target` gets a datagram that a user has wrapped in VXLAN."""
     inner = packets.udp_packet(source, target.pods[0].ip, PORT, b"forged")
     data = packets.vxlan(packets.frame(b"\x02\0\0\0\0\x55", naming.tunnel_mac(target.name), inner))
     with packets.udp_socket(target.pods[0].netns, PORT) as listener:
-        if is_second:
+        if behind:
             sender.setsockopt(socket.IPPROTO_UDP, _UDP_SEGMENT, len(data))
-            data = b"weav".ljust(len(data), b"\0") + data
+            data = behind.ljust(len(data), b"\0") + data
         with contextlib.suppress(PermissionError):
             sender.sendto(data, place)
         return packets.received(listener) is not None
@@ -91,7 +91,7 @@ def test_user_cannot_hide_a_tunnel_packet_behind_another_datagram(a, b):
     with user_socket(a, underlay(b)) as sender:
         place, before = (underlay(b), TUNNEL_PORT), spoofed(a)
 
-        assert not forgery_arrives(sender, b, a.pods[0].ip, place, is_second=True)
+        assert not forgery_arrives(sender, b, a.pods[0].ip, place, behind=b"weav")
         assert spoofed(a) == before + 1
 
 

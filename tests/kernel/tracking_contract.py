@@ -119,17 +119,15 @@ def test_remove_forbidden_connections_keeps_allowed_connections(rig: Rig) -> Non
         led("10.32.0.4", service, to="10.99.0.2", port=6784, reply_to=us),
         led("10.32.0.5", service, to="10.99.0.2", port=6785, reply_to="10.32.0.5"),
         led("fd00:32::3", "fd00:96::1", to="fd99::2", port=6784, reply_to="fd99::1"),
-        led("10.32.0.6", outside, to=outside, port=6784, reply_to=us),
-        led("10.32.0.11", outside, to=outside, port=6784, reply_to="10.32.0.11"),
         led("10.32.0.12", peer, to=peer, port=6785, reply_to=us),
     }
     stay = {
         # To other ports.
         led("10.32.0.7", service, to="10.99.0.2", port=6782, reply_to=us),
         led("10.32.0.8", service, to="10.99.0.2", port=6787, reply_to=us),
-        # To a pod; to an outside port that is not a tunnel.
+        # To a pod, and to an outside host.
         led("10.32.0.9", service, to="10.40.0.7", port=6784, reply_to=us),
-        led("10.32.0.10", outside, to=outside, port=6785, reply_to=us),
+        led("10.32.0.10", outside, to=outside, port=6784, reply_to=us),
         # From a node itself, and from a container of another network on this node.
         led("10.99.0.9", peer, to=peer, port=6783, reply_to="10.99.0.9"),
         led("172.17.0.2", "192.0.2.8", to="192.0.2.8", port=6784, reply_to=us),
@@ -139,7 +137,7 @@ def test_remove_forbidden_connections_keeps_allowed_connections(rig: Rig) -> Non
         rig.track(each)
 
     universes = [Prefix.parse("10.32.0.0/12"), Prefix.parse("fd00:32::/48")]
-    peers = [Prefix.parse(peer)]
+    peers = [Prefix.parse(peer), Prefix.parse("fd99::2")]
     removed = rig.do(lambda: rig.kernel.tracking.remove_forbidden(universes, peers))
 
     assert removed == len(gone)

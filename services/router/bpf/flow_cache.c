@@ -172,7 +172,7 @@ SEC("tc") int weave_from_wire(struct __sk_buff *skb)
 	/* The tunnel device handles congestion marks and checksums. A packet of a VLAN belongs to another device. */
 	if (ip->daddr != config->own_address || (ip->tos & 3) == 3 || udp->check || (skb->vlan_present && skb->vlan_tci & VLAN_NUMBER))
 		return TC_ACT_UNSPEC;
-	if (vxlan[0] != bpf_htonl(VXLAN_HAS_VNI) || vxlan[1] != config->vni || macs_differ(inner->h_dest, config->tunnel_mac))
+	if (ip->ttl <= SHORT_TTL || vxlan[0] != bpf_htonl(VXLAN_HAS_VNI) || vxlan[1] != config->vni || macs_differ(inner->h_dest, config->tunnel_mac))
 		return TC_ACT_UNSPEC;
 	__u32 sender = ip->saddr, length = skb->len - ETH_HLEN;
 	if (bpf_ntohs(ip->tot_len) != length || bpf_ntohs(udp->len) + sizeof(*ip) != length || header_sum(ip) != 0xffff)

@@ -16,6 +16,8 @@
 #define SMALL_BYTES 1000
 /* In tc_index. It is odd, so it is no ticket. */
 #define UNWRAPPED 1
+/* A tunnel packet with at most this TTL is one of a pod (core/rules/short_ttl.py). */
+#define SHORT_TTL 30
 
 /* A tunnel packet can inherit mark, priority and DSCP, and the host may route and filter by them. The stored headers have the family. */
 static __always_inline struct key key_to_peer(struct __sk_buff *skb, struct ethhdr *inner, __u16 class)

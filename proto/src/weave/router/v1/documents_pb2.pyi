@@ -60,6 +60,7 @@ class Endpoint(_message.Message):
     TRUST_FIELD_NUMBER: _builtins.int
     SPARE_PORT_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
+    CHECKS_TTL_FIELD_NUMBER: _builtins.int
     tunnel_mac: _builtins.bytes
     """6 bytes: the address of this node's VXLAN devices."""
     mtu: _builtins.int
@@ -80,8 +81,12 @@ class Endpoint(_message.Message):
     sends_clear: _builtins.bool
     """Packets to some peer are not encrypted, although it is not trusted."""
     spare_port: _builtins.bool
-    """The node takes VXLAN at UDP 6783, keeps its pods away from that port of other hosts, and answers
+    """The node takes VXLAN at UDP 6783, keeps its pods away from that port of other nodes, and answers
     trials of ports (docs/adr/0020).
+    """
+    checks_ttl: _builtins.bool
+    """The node refuses packets with a TTL of 30 or less at the ports of the mesh. When all nodes do,
+    pods may send such packets to these ports of any other host.
     """
     @_builtins.property
     def overlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
@@ -126,10 +131,11 @@ class Endpoint(_message.Message):
         trust: Global___Trust | None = ...,
         spare_port: _builtins.bool = ...,
         aliases: _abc.Iterable[_builtins.bytes] | None = ...,
+        checks_ttl: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice", "trust", b"trust"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "checks_ttl", b"checks_ttl", "direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

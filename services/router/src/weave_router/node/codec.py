@@ -145,6 +145,7 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         encryption_choice=write_choice(endpoint.choice),
         trust=_write_consent(endpoint.offer.consent),
         spare_port=endpoint.has_spare_port,
+        checks_ttl=endpoint.checks_ttl,
         aliases=[address.to_bytes() for address in endpoint.aliases],
     )
 
@@ -165,6 +166,7 @@ def read_endpoint(payload: bytes) -> Endpoint:
         sends_clear=message.sends_clear or not message.encryption,
         choice=read_choice(message.encryption_choice),
         has_spare_port=message.spare_port,
+        checks_ttl=message.checks_ttl,
         aliases=tuple(map(_read_packed, message.aliases[:MAX_ALIASES])),
     )
 

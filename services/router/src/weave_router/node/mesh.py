@@ -57,6 +57,11 @@ class Mesh:
         found = (address for each in self.endpoints.values() for address in each.aliases)
         return frozenset(found) if self.knows_endpoints else None
 
+    @property
+    def peers_check_ttl(self) -> bool:
+        """Whether all routers are known to have the rules of `short_ttl`."""
+        return self.knows_endpoints and all(each.checks_ttl for each in self.endpoints.values())
+
     def without(self, name: PeerName | None) -> tuple[Peer, ...]:
         """All peers except one."""
         if self._without[0] is not self.peers or self._without[1] != name:

@@ -243,6 +243,7 @@ class Node:
             exposed=self.own.exposed,
             is_plain_host=self.is_plain_host,
             has_policies=self.has_policies,
+            peers_check_ttl=self.mesh.peers_check_ttl,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             lan_devices=self.host.underlay.lan_devices,
@@ -264,6 +265,7 @@ class Node:
             sends_clear=self.sends_clear,
             choice=self.paths.applied.stored.choice,
             has_spare_port=True,
+            checks_ttl=True,
             aliases=self.host.underlay.aliases,
         )
 

@@ -52,6 +52,8 @@ class Endpoint:
     has_spare_port: bool = False
     # See `rules.unmasqueraded`.
     aliases: tuple[Prefix, ...] = ()
+    # See `rules.short_ttl`.
+    checks_ttl: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,8 @@ class Options:
     is_plain_host: bool = False
     # A policy protects a pod of this node, or has done so since the router started.
     has_policies: bool = False
+    # All peers are known to have the rules of `short_ttl`.
+    peers_check_ttl: bool = True
 
 
 @dataclass(frozen=True, slots=True)

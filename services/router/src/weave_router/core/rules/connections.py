@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from weave_model.host_ports import ANY, Forward
 from weave_model.prefix import Prefix, format_address
-from weave_router.core.rules.closed_ports import UDP, VXLAN_PORTS, Place, is_closed
+from weave_router.core.rules.closed_ports import MESH_PORTS, UDP, VXLAN_PORTS
 
 _TCP = 6
 
@@ -124,12 +124,8 @@ def is_forbidden(
         is_masqueraded = connection.source != connection.reply_destination
         to_tunnel = connection.protocol == UDP and connection.reply_source_port in VXLAN_PORTS
         return is_masqueraded and to_tunnel and target in peers
-    places = [Place.PEER] if target in peers else []
-    if not _contain(universes, target):
-        places.append(Place.OUTSIDE)
-    is_translated = connection.destination != target
-    return is_closed(
-        connection.protocol, connection.reply_source_port, places, is_translated=is_translated
+    return target in peers and connection.reply_source_port in MESH_PORTS.get(
+        connection.protocol, ()
     )
 
 

@@ -16,6 +16,7 @@ from weave_router.core.rules import (
     direct_probes,
     openings,
     outsiders,
+    short_ttl,
     spare_port,
     tcp_flags,
     users,
@@ -23,7 +24,7 @@ from weave_router.core.rules import (
 )
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
-from weave_router.core.rules.closed_ports import TUNNEL_PORT, Closed, Place, Ports
+from weave_router.core.rules.closed_ports import TUNNEL_PORT, Ports
 from weave_router.core.rules.expressions import (
     ECHO,
     HEADER,
@@ -60,6 +61,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
         Chain("mesh_in", _mesh_in()),
         Chain("mesh_fwd", _mesh_fwd()),
+        Chain("mesh_out", list(short_ttl.leaving())),
         Chain("unrouted", _unrouted(options)),
         Chain("configuring", _configuring(options.encryption)),
         Chain("loopback", _loopback()),
@@ -84,7 +86,7 @@ def _guard_in(options: RulesetOptions) -> list[str]:
         *when(encryption.devices, f"iifname {encryption.names} udp dport {TUNNEL_PORT} accept"),
         # These sources cannot come from a pod or a tunnel: the chain `guard` has checked them.
         *(
-            f"udp dport {TUNNEL_PORT} {HEADER[f]} saddr @{stem}{f} accept"
+            f"udp dport {TUNNEL_PORT} {short_ttl.IS_LONG[f]} {HEADER[f]} saddr @{stem}{f} accept"
             for stem in encryption.clear_peers
             for f in Family
         ),
@@ -134,6 +136,7 @@ def _mesh_in() -> list[str]:
         # They used a direct path, or their node was told not to track them.
         *(f"{HEADER[f]} saddr @remote{f} goto mesh_ports" for f in Family),
         drop(f"udp dport {TUNNEL_PORT}", "the sender is no peer that may send plain VXLAN"),
+        *short_ttl.inward(),
         *spare_port.inward(),
     ]
 
@@ -165,20 +168,21 @@ def _mesh_fwd() -> list[str]:
     `new_out` does not see answers, and a masquerade can give a connection any source port. Here
     fragments are reassembled, and the source is not translated yet. Other answers must pass.
     """
-    forged = (
-        f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}",
-        f"udp dport {_span(closed_ports.ALL_PORTS)} {spare_port.IS_TRIAL}",
-    )
+    vxlan = f"udp dport {_span(closed_ports.VXLAN_PORTS)} {spare_port.IS_VXLAN}"
+    trial = f"udp dport {_span(closed_ports.ALL_PORTS)} {spare_port.IS_TRIAL}"
+
+    def drops(kind: str, where: str) -> list[str]:
+        return [drop(f"{kind} {HEADER[f]} daddr {where}{f}", _FORGED) for f in Family]
+
     return [
         # Another peer may send through this node.
         *(f"{HEADER[f]} saddr @peers{f} return" for f in Family),
-        *(
-            drop(f"{kind} {HEADER[f]} daddr {where}{f}", _FORGED)
-            for kind in forged
-            for f in Family
-            # A network of the hosts may be inside the universe.
-            for where in ("!= @universe", "@peers")
-        ),
+        # A network of the hosts may be inside the universe.
+        *drops(vxlan, "@peers"),
+        *drops(trial, "@peers"),
+        *drops(trial, "!= @universe"),
+        *short_ttl.leaving(),
+        *drops(vxlan, "!= @universe"),
     ]
 
 
@@ -214,6 +218,8 @@ def _guard_out(options: RulesetOptions) -> list[str]:
             for f in Family
         ),
         *spare_port.outward(encryption),
+        # IPVS sends the packets of pods from here.
+        f"{_TO_MESH_PORTS} jump mesh_out",
         tcp_flags.OUTPUT,
         *when(not options.exposed, *_unexposed_out()),
         # A forwarding entry can still name an address that has left the sets. Behind NAT, WireGuard
@@ -259,8 +265,8 @@ def _new_from() -> list[str]:
 
 
 def _new_out() -> list[str]:
-    """Pods cannot reach the mesh and tunnel ports of other peers (after DNAT), or these ports
-    outside the universe. Masqueraded, such packets would come from a peer."""
+    """Pods cannot reach the mesh and tunnel ports of other peers (after DNAT). Masqueraded,
+    such packets would come from a peer."""
     return [
         Anchor.NEW_OUT_FIRST,
         tcp_flags.FIRST_OUT,
@@ -280,25 +286,11 @@ def _new_out() -> list[str]:
         # Packets from a tunnel are matched by source, since the tunnel's own packets have its
         # device, too.
         *(
-            f"{origin} {rule}"
+            f"{origin} {HEADER[f]} daddr @peers{f} goto mesh_ports"
             for f in Family
             for origin in (f"iifname {PODS}", f"{HEADER[f]} saddr @remote{f}")
-            for row in closed_ports.CLOSED
-            for rule in _closing(row, f)
         ),
     ]
-
-
-def _closing(row: Closed, family: Family) -> list[str]:
-    """The rules for one row of the table, for packets of pods."""
-    if row.place is Place.PEER:
-        where = f"{HEADER[family]} daddr @peers{family}"
-    else:
-        where = f"{HEADER[family]} daddr != @universe{family}"
-    if row.only_translated:
-        where = f"ct status dnat {where}"
-    is_chain = row.ports is closed_ports.MESH_PORTS
-    return [f"{where} {rule}" for rule in (["goto mesh_ports"] if is_chain else _drops(row.ports))]
 
 
 def _drops(ports: Ports) -> list[str]:

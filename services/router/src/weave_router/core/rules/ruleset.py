@@ -26,6 +26,8 @@ from weave_router.core.rules import (
     origins,
     other_networks,
     outsiders,
+    short_ttl,
+    source_ports,
     spare_port,
     subnets,
     tcp_flags,
@@ -102,6 +104,7 @@ def text(options: RulesetOptions) -> str:
     of_features = {each.feature: each.sets for each in added}
     declared = {**SETS, **of_features.pop("limits", {}), **of_features.pop("multicast", {})}
     declared |= tcp_flags.SETS
+    declared |= source_ports.SETS
     declared |= direct_probes.SETS if options.settings.direct else {}
     declared |= unmasqueraded.SETS if options.settings.non_masquerade_cidrs else {}
     declared |= {name: kind for sets in of_features.values() for name, kind in sets.items()}
@@ -126,8 +129,7 @@ def replacement(
     kept = chain_names(body)
     # All chains are emptied first: a chain cannot be deleted while a rule still jumps to it.
     commands += [f"delete chain {TABLE} {c}" for c in existing_chains if c not in kept]
-    of_egress = (name for name in existing_sets if name.startswith(kernel_state.EGRESS_SETS))
-    commands += [f"delete set {TABLE} {name}" for name in of_egress if f"set {name} " not in body]
+    commands += [f"delete set {TABLE} {s}" for s in existing_sets if f"set {s} " not in body]
     commands.append(f"table {TABLE} {{\n{body}}}")
     # Otherwise a changed limit would not apply to a pod that keeps sending.
     commands += [f"flush set {TABLE} {name}" for name in sorted(set(_METER.findall(body)))]
@@ -201,6 +203,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *of_features.pop("limits", ()),
         *origins.chains(options),
         *spare_port.chains(encryption),
+        *short_ttl.chains(peers_check_ttl=options.peers_check_ttl),
         *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
         *outsiders.chains(options),
         *users.chains(encryption),
@@ -209,6 +212,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *subnets.chains(options.subnets),
         *other_networks.chains(options),
         *(chain for own in of_features.values() for chain in own),
+        *source_ports.chains(options.forwards),
         _last_nat(options, added),
         *(_marking(encryption) if options.mark_forwarded else ()),
     ]
@@ -218,7 +222,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
 def _last_nat(options: RulesetOptions, added: Sequence[Addition]) -> Chain:
     """Masquerades packets from pods to the outside of the universe. Also masquerades packets that
     `outsiders` lets into the overlay, so that the answer returns through the overlay."""
-    masquerade = "masquerade fully-random"
+    masquerade = source_ports.MASQUERADE
     from_outside = [f"{HEADER[f]} saddr != @universe{f} {masquerade}" for f in Family]
     of_pods = [*(f"jump {name}" for each in added for name in each.before_masquerade), masquerade]
     rules = [

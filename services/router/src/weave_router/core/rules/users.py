@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from weave_model.prefix import Family
 from weave_router.core import naming
+from weave_router.core.rules import short_ttl
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop, when
 from weave_router.core.rules.closed_ports import VXLAN_PORTS, wireguard_port
@@ -80,7 +81,7 @@ def _to_others(encryption: Encryption) -> list[str]:
         # `user_to_nodes` has let only the tunnel's own packets pass to these.
         *(f"{HEADER[f]} daddr @peers{f} return" for f in Family),
         *when(encryption.devices, f"oifname {encryption.names} return"),
-        FORGED,
+        short_ttl.SHORTEN,
     ]
 
 
