@@ -29,7 +29,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-first-contacts test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -118,13 +118,13 @@ test-here: loops
 	$(TIER) quick --own-network $(ARGS)
 
 test-system: system build front-end ## Tests of the kernel, labs, simulations, the CNI kit and the slow tests of packages; needs root and Go
-	scripts/install-debian-packages browser visitor $(if $(findstring --each-push,$(ARGS)),,loads multicast)
+	scripts/install-debian-packages browser visitor workloads $(if $(findstring --each-push,$(ARGS)),,loads multicast)
 	$(TIER) system $(ARGS)
 
 test-feature: setup ## All tiers of one feature: NAME=egress; needs root, Go and micromamba
 	@$(BIN)/python -m tests.features '$(NAME)' --list >/dev/null
 	@$(MAKE) --no-print-directory system build front-end
-	scripts/install-debian-packages browser visitor loads multicast resolvers upgrade model
+	scripts/install-debian-packages browser visitor workloads loads multicast resolvers upgrade model
 	export KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} MAKEFLAGS= ARGS= && \
 		$(BIN)/python -m tests.features '$(NAME)' -n $(WORKERS) --dist loadgroup $(ARGS)
 
@@ -138,6 +138,15 @@ test-disturbances: system build ## Seeded pairs of disturbances of a host, again
 
 test-first-contacts: system build ## Install on nodes that have another network, its leftovers, routes or closed ports; needs root; ARGS='-k k3s'
 	$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/first_contacts $(ARGS)
+
+test-workloads: system build ## Run ordinary workloads on the reference bridge, on weave-net and on its fast path; needs root; ARGS='-k stun'
+	scripts/install-debian-packages workloads
+	$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/workloads $(ARGS)
+
+test-workloads-debian-kernel: system build ## The same on hosts with a bond or a VLAN, in a virtual machine; needs root
+	scripts/install-debian-packages workloads machine
+	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 \
+		$(PYTEST) -v -p no:cacheprovider --color=no --tb=short tests/workloads/on_debian_kernel.py $(ARGS)
 
 test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)

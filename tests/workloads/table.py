@@ -1,0 +1,28 @@
+"""Combines hosts, networks, workloads and IP versions to the entries of the table."""
+
+from itertools import product
+
+import pytest
+
+from tests.workloads import packets, programs  # noqa: F401 - they fill WORKLOADS
+from tests.workloads.networks import NETWORKS
+from tests.workloads.workloads import WORKLOADS
+
+
+def entries(hosts, each_push=()):
+    """Parametrizes a test. The entries of one lab follow each other, and one worker runs them."""
+    found = []
+    for host, network, (name, workload) in product(hosts, NETWORKS, WORKLOADS.items()):
+        if host != "plain" and not workload.depends_on_host:
+            continue
+        if network == "bridge" and workload.bridge_fails:
+            continue
+        for version in workload.versions:
+            marks = [pytest.mark.xdist_group(f"workloads-{host}-{network}")]
+            if network == "fast-path" or f"{host}-{name}-v{version}" not in each_push:
+                marks.append(pytest.mark.nightly)
+            entry = host, network, workload, version
+            found.append(
+                pytest.param(*entry, marks=marks, id=f"{host}-{network}-{name}-v{version}")
+            )
+    return pytest.mark.parametrize(("host", "network", "workload", "version"), found)
