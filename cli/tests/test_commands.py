@@ -24,7 +24,7 @@ def test_connect_sends_the_targets(node: FakeNode, weave: Weave) -> None:
     done = weave("connect", "--replace", "10.99.0.7", "n8:6783")
 
     assert (done.status, done.out) == (0, "")
-    [(_, rpc, request)] = node.requests
+    (_, rpc, request), *_ = node.requests
     assert rpc == "Connect"
     assert list(request.targets) == ["10.99.0.7", "n8:6783"]
     assert request.replace

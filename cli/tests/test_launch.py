@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from weave_cli.console.failure import Failure
-from weave_cli.launch import adoption, checks, old_host, programs, settings
+from weave_cli.launch import adoption, mesh_secret, old_host, programs, settings
 from weave_cli.launch.old_host import Container, Survey
 from weave_cli.launch.parser import variables
 from weave_cli.parsers.parser import make_parser
@@ -150,14 +150,56 @@ weave_cli.__main__.main(["--run-dir", "{tmp_path}", "launch"])"""
     assert done.stderr == "ERROR: weave launch: the services need Linux\n"
 
 
-@pytest.mark.parametrize(("given", "ran"), [({"WEAVE_PASSWORD_FILE": "x"}, False), ({}, True)])
-def test_a_secret_that_was_probably_meant_is_demanded(given, ran):
-    found = variables(make_parser()[0].parse_args(["launch"]), given, {})
+def decided(given, kept=None, *, has_run=False, wants_open=False):
+    return mesh_secret.decide(given, kept, has_run=has_run, wants_open=wants_open)
 
-    with pytest.raises(Failure, match="--password-file"):
-        checks.no_forgotten_secret(found, has_other_state=ran)
-    for way_out in (KEPT, {"WEAVE_ENCRYPTION": "off"}):
-        checks.no_forgotten_secret(found | way_out, has_other_state=ran)
+
+@pytest.mark.parametrize("given", [{}, {"WEAVE_ENCRYPTION": "off"}, {"WEAVE_PASWORD": "misspelt"}])
+def test_first_launch_alone_creates_a_secret_and_the_second_keeps_it(given):
+    first = decided(given)
+
+    assert len(first["WEAVE_PASSWORD"]) >= 32
+    assert first != decided(given)
+    assert decided(first, first, has_run=True) == first
+    assert first["WEAVE_PASSWORD"] not in mesh_secret.how_to_join(first)
+
+
+@pytest.mark.parametrize(
+    ("given", "kept", "has_run"),
+    [
+        ({"KUBE_PEERS": "a"}, None, False),
+        ({"KUBE_PEERS": "a", "WEAVE_ENCRYPTION": "off"}, None, False),
+        ({"WEAVE_PASSWORD_OPTIONAL": "true"}, None, False),
+        ({}, None, True),
+        ({}, KEPT, False),
+    ],
+)
+def test_host_begins_to_run_without_a_secret_only_with_the_flag(given, kept, has_run):
+    with pytest.raises(Failure, match=r"(?s)--password-file.*--open-mesh"):
+        decided(given, kept, has_run=has_run)
+    assert decided(given, kept, has_run=has_run, wants_open=True) == given
+
+
+@pytest.mark.parametrize("kept", [{}, {"KUBE_PEERS": "a"}, KEPT | {"WEAVE_PASSWORD_OPTIONAL": "1"}])
+@pytest.mark.parametrize("given", [{}, {"KUBE_PEERS": "b"}])
+def test_host_of_an_open_mesh_needs_no_flag(given, kept):
+    assert decided(given, kept, has_run=True) == given
+
+
+def test_flag_for_an_open_mesh_drops_no_secret():
+    with pytest.raises(Failure, match="no effect beside a secret"):
+        decided(KEPT, KEPT, wants_open=True)
+
+
+def test_copy_of_the_secret_follows_the_variables(tmp_path, monkeypatch):
+    monkeypatch.setattr(mesh_secret, "COPY", tmp_path / "secret")
+    for secret in ("first", "second, ü\nin two lines"):
+        mesh_secret.write_copy({"WEAVE_PASSWORD": secret})
+        assert wanted(f"--password-file={tmp_path}/secret")["WEAVE_PASSWORD"] == secret
+
+    mesh_secret.write_copy({})
+
+    assert not list(tmp_path.iterdir())
 
 
 def test_a_failed_program_is_not_taken_for_an_empty_list():
@@ -185,7 +227,7 @@ def test_long_list_of_peers_is_named_with_the_limit():
 
 
 @pytest.mark.kernel
-@pytest.mark.parametrize(("words", "warns"), [("", True), (f"--password={'aB3-x9' * 6}", False)])
+@pytest.mark.parametrize(("words", "warns"), [("--open-mesh a", True), ("", False)])
 def test_dry_run_warns_as_a_launch_does(words, warns):
     hide = "mount -t tmpfs none /run; mount -t tmpfs none /var/lib; ip link set lo up"
     launch = f"{sys.executable} -m weave_cli launch --foreground --dry-run {words}"

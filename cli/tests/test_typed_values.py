@@ -115,7 +115,6 @@ def test_line_ends_are_removed_from_given_and_kept_values():
 
 
 def test_choices_are_read_in_any_case(monkeypatch, tmp_path):
-    checks.no_forgotten_secret({"WEAVE_ENCRYPTION": "OFF"}, has_other_state=True)
     monkeypatch.setattr(checks.compiled, "find", tmp_path.joinpath)
 
     with pytest.raises(Failure, match=r"flow_cache\.o"):

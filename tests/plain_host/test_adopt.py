@@ -98,7 +98,7 @@ def test_addresses_survive_foreign_blocks_and_an_interruption():
                 assert f" {address}/" in host.sh(f"ip -n {name} -br address show ethwe")
                 both[1 - index].until(f"ip netns exec a ping -c1 -W1 {address}")
             assert host.sh("weave expose").partition("/")[0] == f"10.32.{index + 1}.1"
-            assert host.sh("ls /var/lib/weave/launch") == "variables-1.json"
+            assert host.sh("ls /var/lib/weave/launch").split() == ["secret", "variables-1.json"]
             assert "WEAVE" not in host.sh("iptables-save")
             host.until("weave ipam check; weave verify")
         assert "gone: 10.33.0.1" in one.log()

@@ -1,6 +1,7 @@
 """`weave launch`, `stop` and `reset`, in the foreground and with Debian's systemd."""
 
 import json
+import re
 
 import pytest
 
@@ -42,6 +43,8 @@ def test_refused_launch_changes_nothing():
         assert "overlaps the route" in host.refused(
             f"ip route add 10.40.0.0/24 dev lo; trap 'ip route del 10.40.0.0/24' EXIT; {launch}"
         )
+        for before_it in ("", "WEAVE_ENCRYPTION=off", "WEAVE_PASSWORD_FILE=/etc/secret"):
+            assert "--open-mesh" in host.refused(f"{before_it} {launch} {host.address}")
         assert "Weave Net does not answer" in host.refused(f"{launch} --adopt")
         assert "apt-get install libnftables1" in host.refused(
             f"unshare -m sh -ec 'mount --bind /dev/null /usr/lib/*/libnftables.so.1; {launch}'"
@@ -51,6 +54,28 @@ def test_refused_launch_changes_nothing():
         assert "the chart" in host.refused(launch)
         host.sh(f"install -D /dev/null {wanted}/weave-net@router.service")
         assert "disable --now weave-net@router.service" in host.refused(launch)
+
+
+def test_first_host_creates_a_secret_and_says_how_the_next_one_joins():
+    with hosts("t-first") as (one, other):
+        for host in (one, other):
+            host.launch()
+        for host in (one, other):
+            host.wait_for()
+        (path,) = re.findall(r"cat (\S+) \| weave launch --password-file /dev/stdin", one.log())
+        secret = one.sh(f"cat {path}")
+
+        assert secret not in one.log() + one.sh(f"{PGREP} -a; weave status; weave report")
+        assert one.sh(f"grep -rlF {secret} {FOLDERS} | xargs stat -c %a").split() == ["600"] * 2
+        assert "wrong secret" in other.run(f"weave connect {one.address}").stderr
+
+        other.sh(f"weave reset --force; [ ! -e {path} ]")
+        one.sh("weave stop")
+        one.launch()
+        other.environment["SECRET"] = secret
+        other.launch(f'--password-file /dev/stdin {one.address} <<<"$SECRET"')
+        connect(one, other)
+        assert one.sh(f"cat {path}") == secret
 
 
 def first_warnings(host, peer, words=""):

@@ -159,7 +159,8 @@ def start(host, peer, release, variables):
     host.sh("sysctl -qw net.ipv4.ip_forward=0 net.ipv6.conf.all.forwarding=0")
     if not release:
         install_podman(host.node)
-    host.launch(f"--ipalloc-range {RANGE} --ipalloc-default-subnet {DEFAULT_SUBNET} {peer.address}")
+    ranges = f"--ipalloc-range {RANGE} --ipalloc-default-subnet {DEFAULT_SUBNET}"
+    host.launch(f"--open-mesh {ranges} {peer.address}")
     host.wait_for()
     host.until("weave prime; weave status | grep 'DataPath: ready'")
     host.until("grep 1 /proc/sys/net/ipv4/ip_forward")

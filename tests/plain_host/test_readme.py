@@ -52,7 +52,11 @@ def test_container_pings_another_by_name_encrypted():
         *others, (ping, _) = steps()
         for line, where in others:
             if where != "both":
-                {"host1": one, "host2": two}[where].sh(line)
+                host = {"host1": one, "host2": two}[where]
+                # The hosts have no sshd, so the test carries the output across.
+                if remote := re.fullmatch(r"ssh host1 (.*?) \| (.*)", line):
+                    host.environment["OUTPUT"] = one.sh(remote[1])
+                host.sh(f'echo "$OUTPUT" | {remote[2]}' if remote else line)
 
         # A test types faster than a name spreads.
         two.until(ping)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 
 from weave.cni.v1 import cni_pb2
@@ -15,13 +16,25 @@ from weave_client import ANSWER_TIMEOUT_S, Node, NotAnswering, ServiceError, err
 
 # These calls wait for other peers, which agree on a ring or take over blocks.
 CLUSTER_TIMEOUT_S = 60.0
+# A host that runs accepts or refuses a link within this time.
+_DIAL_S = 3.0
+_DIALLING = gossip_pb2.CONNECTION_STATE_CONNECTING, gossip_pb2.CONNECTION_STATE_PENDING
 
 
 def connect(node: Node, targets: Sequence[str], *, replace: bool) -> str:
-    """Adds targets, or replaces all of them."""
+    """Adds targets, or replaces all of them. Warns of hosts that refuse this one."""
     request = gossip_pb2.ConnectRequest(targets=targets, replace=replace)
     with errors_of("gossip"):
         node.gossip.Connect(request, timeout=ANSWER_TIMEOUT_S)
+    deadline = time.monotonic() + _DIAL_S
+    while True:
+        dials = [each for each in _mesh(node).connections if each.outbound]
+        if time.monotonic() > deadline or not any(each.state in _DIALLING for each in dials):
+            break
+        time.sleep(0.1)
+    for each in dials:
+        if each.settings_differ:
+            terminal.warn(text.printable(f"WARNING: no link to {each.address}: {each.last_error}"))
     return ""
 
 

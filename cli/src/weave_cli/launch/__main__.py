@@ -21,6 +21,7 @@ from weave_cli.launch import (
     command,
     host_settings,
     lock,
+    mesh_secret,
     refusals,
     service,
     settings,
@@ -87,6 +88,8 @@ def _report(node: Node, advice: str) -> None:
     except Failure as failure:
         lines = [str(failure), *settings.protections_off(variables)]
         raise Failure("\nWARNING: ".join(lines)) from failure
+    if steps := mesh_secret.how_to_join(variables):
+        terminal.say(steps)
     terminal.say(settings.last_line(variables, advice))
 
 

@@ -20,7 +20,6 @@ from weave_model.footprint import VARIABLE, Footprint
 from weave_model.prefix import Prefix, overlap
 from weave_model.usable import DEFAULT_RANGE
 from weave_runtime import compiled
-from weave_runtime.configuration.variables import PREFIX
 
 _NFTABLES = "libnftables.so.1"
 # The library does not tell its version. This function came with 1.0.2; 0.9.8 crashes the router.
@@ -141,14 +140,3 @@ def ranges(variables: Mapping[str, str], name: str = "IPALLOC_RANGE") -> list[Pr
 
 def _footprint(variables: Mapping[str, str]) -> Footprint:
     return Footprint.parse(variables.get(VARIABLE, ""))
-
-
-def no_forgotten_secret(variables: Mapping[str, str], *, has_other_state: bool) -> None:
-    """Refuses a start without a secret if one was probably meant."""
-    if "WEAVE_PASSWORD" in variables or settings.choice(variables, "WEAVE_ENCRYPTION") == "off":
-        return
-    advice = "give --password-file, or set WEAVE_ENCRYPTION=off to run without a secret"
-    if names := sorted(name for name in variables if name.startswith(f"{PREFIX}PASS")):
-        raise Failure(f"{names[0]} is set, but there is no secret: {advice}")
-    if has_other_state:
-        raise Failure(f"this host ran before, with options that were not kept: {advice}")

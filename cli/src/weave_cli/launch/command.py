@@ -9,7 +9,7 @@ from typing import NoReturn
 
 from weave_cli.console import terminal
 from weave_cli.console.failure import Failure
-from weave_cli.launch import adoption, checks, lock, old_host, service, settings, units
+from weave_cli.launch import adoption, checks, lock, mesh_secret, old_host, service, settings, units
 
 
 @contextlib.contextmanager
@@ -22,7 +22,12 @@ def plain_errors() -> Iterator[None]:
 
 
 def launch(
-    variables: dict[str, str], *, adopts: bool, in_foreground: bool, is_dry_run: bool = False
+    variables: dict[str, str],
+    *,
+    adopts: bool,
+    in_foreground: bool,
+    is_dry_run: bool,
+    wants_open: bool,
 ) -> str:
     """Changes nothing until all checks have passed. Only a dry run returns, with its last line.
 
@@ -45,14 +50,17 @@ def launch(
         variables = old_host.with_its_options(report, variables)
     elif replaces and not adoption.is_before_start():
         raise Failure(f"--adopt: Weave Net does not answer at {old_host.ADDRESS}; start it first")
+    kept = settings.load() if settings.FILE.exists() else None
+    has_state = any((settings.FOLDER.parent / "router").glob("*"))
+    variables = mesh_secret.decide(
+        variables, kept, has_run=has_state or replaces, wants_open=wants_open
+    )
     checks.options(variables)
     checks.kernel()
     if not (ours_run or replaces):
         checks.free_ports(variables)
-    has_state = any((settings.FOLDER.parent / "router").glob("*"))
-    checks.no_forgotten_secret(variables, has_other_state=has_state and not settings.FILE.exists())
     if has_state:
-        checks.change(settings.load() if settings.FILE.exists() else variables, variables)
+        checks.change(variables if kept is None else kept, variables)
     else:
         checks.free_range(variables)
     found = adoption.inspect(report, variables) if replaces else None
@@ -60,6 +68,7 @@ def launch(
         if found:
             adoption.save(*found)
         settings.save(variables)
+        mesh_secret.write_copy(variables)
         continue_with("start", *["--foreground"] * in_foreground)
     return settings.with_warnings(variables, "all checks have passed; nothing was changed")
 

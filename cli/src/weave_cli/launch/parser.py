@@ -52,7 +52,10 @@ def add_launch(verbs: Any) -> None:
     """Adds both commands."""
     add_verb(verbs, "stop", run, "stop the services that `weave launch` started", is_long=True)
     parser = add_verb(verbs, "launch", run, "start the services on a host without Kubernetes")
-    parser.epilog = "Options, peers and variables of the services are kept for the next launch."
+    parser.epilog = (
+        "A first launch without peers and without a secret creates a secret."
+        " Options, peers and variables of the services are kept for the next launch."
+    )
     # The error about an ambiguous `--pass=SECRET` would show the secret.
     parser.allow_abbrev = False
     add = parser.add_argument
@@ -61,6 +64,7 @@ def add_launch(verbs: Any) -> None:
     add("--adopt", action="store_true", help="replace Weave Net; containers keep their addresses")
     add("--dry-run", action="store_true", help="only check the options and this host")
     add("--password-file", type=Path, metavar="FILE", help="read the secret from this file")
+    add("--open-mesh", action="store_true", help="run without a secret, so that any host can join")
     for flag, variable, value, text in _OPTIONS:
         if flag in _LISTS:
             repeats = f"{text}; can be repeated ({variable})"
@@ -151,7 +155,7 @@ def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
         if len(text.encode()) > _MAX_BYTES:
             raise Unusable(f"{name} has more than {_MAX_BYTES} bytes")
         if name == _SECRET and name not in unset and _is_blank(text):
-            raise Unusable(f"{name} is empty: give a secret, or run without it by `--unset {name}`")
+            raise Unusable(f"{name} is empty: give a secret, or remove the variable")
 
 
 def is_launched(arguments: argparse.Namespace) -> bool:
@@ -177,6 +181,7 @@ def run(_: Node, arguments: argparse.Namespace) -> tuple[str, int]:
                 adopts=arguments.adopt,
                 in_foreground=arguments.foreground,
                 is_dry_run=arguments.dry_run,
+                wants_open=arguments.open_mesh,
             )
             return said, 0
         if arguments.command == "reset":
