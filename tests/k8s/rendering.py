@@ -34,7 +34,8 @@ def render(values: Object | None = None, *options: str, chart: Path = CHART) -> 
     )
     if done.returncode:
         raise Refused(done.stderr)
-    return [item for item in yaml.safe_load_all(done.stdout) if item]
+    documents = filter(None, yaml.safe_load_all(done.stdout))
+    return [item for each in documents for item in each.get("items", [each])]
 
 
 def notes(values: Object | None = None, *options: str) -> str:

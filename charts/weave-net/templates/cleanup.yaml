@@ -65,49 +65,7 @@ spec:
         - {name: {{ $volume }}, hostPath: {path: /var/lib/rancher/k3s/{{ $folder }}, type: DirectoryOrCreate}}
         {{- end }}
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "weave-net.labels" . | nindent 4 }}
-  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-3") $hook) | nindent 4 }}
-automountServiceAccountToken: false
-{{- range $kind := list "Role" "ClusterRole" }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ $kind }}
-metadata:
-  name: {{ $name }}
-  {{- if eq $kind "Role" }}
-  namespace: {{ $.Release.Namespace }}
-  {{- end }}
-  labels: {{- include "weave-net.labels" $ | nindent 4 }}
-  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-3") $hook) | nindent 4 }}
-rules:
-  {{- if eq $kind "Role" }}
-  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $name }}], verbs: [get, delete]}
-  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $.Values.name }}], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [list]}
-  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $.Values.name }}], verbs: [delete]}
-  {{- else }}
-  - {apiGroups: [""], resources: [nodes], verbs: [get, list, patch]}
-  - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
-  {{- end }}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: {{ $kind }}Binding
-metadata:
-  name: {{ $name }}
-  {{- if eq $kind "Role" }}
-  namespace: {{ $.Release.Namespace }}
-  {{- end }}
-  labels: {{- include "weave-net.labels" $ | nindent 4 }}
-  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $name }}}
-subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $.Release.Namespace }}}
-{{- end }}
+{{- include "weave-net.expiringAccount" (list . $name $hook (include "weave-net.cleanupAccount" (list . $name $hook))) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -168,4 +126,57 @@ kubectl weave cleanup --image=$(IMAGE)
 {{- if .Values.migration.k3s }} --k3s{{ end }}
 {{- if ne .Values.cni.confDir "/etc/cni/net.d" }} --conf-dir={{ .Values.cni.confDir }}{{ end }}
 {{- if ne .Values.cni.binDir "/opt/cni/bin" }} --bin-dir={{ .Values.cni.binDir }}{{ end }}
+{{- end }}
+
+{{- define "weave-net.cleanupAccount" -}}
+{{- $top := index . 0 }}
+{{- $name := index . 1 }}
+{{- $hook := index . 2 }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  namespace: {{ $top.Release.Namespace }}
+  labels: {{- include "weave-net.labels" $top | nindent 4 }}
+  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-3") $hook) | nindent 4 }}
+automountServiceAccountToken: false
+{{- range $kind := list "Role" "ClusterRole" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata:
+  name: {{ $name }}
+  {{- if eq $kind "Role" }}
+  namespace: {{ $top.Release.Namespace }}
+  {{- end }}
+  labels: {{- include "weave-net.labels" $top | nindent 4 }}
+  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-3") $hook) | nindent 4 }}
+rules:
+  {{- if eq $kind "Role" }}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $name }}], verbs: [get, delete]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $top.Values.name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $top.Values.name }}], verbs: [delete]}
+  # The Job's last step ends this account.
+  - {apiGroups: [batch], resources: [jobs], resourceNames: [{{ $name }}-expiry], verbs: [delete]}
+  {{- else }}
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list, patch]}
+  - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+  - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [{{ $name }}], verbs: [patch]}
+  - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterrolebindings], resourceNames: [{{ $name }}], verbs: [get, delete]}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata:
+  name: {{ $name }}
+  {{- if eq $kind "Role" }}
+  namespace: {{ $top.Release.Namespace }}
+  {{- end }}
+  labels: {{- include "weave-net.labels" $top | nindent 4 }}
+  annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $top.Release.Namespace }}}
+{{- end }}
 {{- end }}

@@ -34,6 +34,16 @@ async def test_all_objects_are_hooks_and_the_job_comes_last(server, present, tmp
     assert all(int(each["helm.sh/hook-weight"]) < 0 for each in notes.values())
 
 
+@pytest.mark.parametrize("name", [NAME, "weave-net-uninstall"])
+async def test_account_expires_after_the_deadline_of_its_job(server, present, tmp_path, name):
+    """test_hook_accounts.py runs the Jobs."""
+    items = await upgraded(server, tmp_path, {})
+
+    expiry, job = (one(items, "Job", each)["spec"] for each in (f"{name}-expiry", name))
+    assert expiry["template"]["spec"]["serviceAccountName"] == name
+    assert expiry["ttlSecondsAfterFinished"] > job["activeDeadlineSeconds"]
+
+
 @pytest.mark.parametrize("values", [{}, OWN_VALUES, {"migration": {"k3s": True}}])
 async def test_printed_command_creates_the_pods_of_the_hook(server, present, tmp_path, values):
     items = await upgraded(server, tmp_path, values)

@@ -80,7 +80,7 @@ def test_hook_that_kubectl_has_applied_harms_no_node(cluster):
     cluster.kubectl(*patch, place % '{"no":"node"}')
     cleaners = "pods", *SYSTEM, "--selector=app=weave-net-cleanup"
     wait("a pod refuses", lambda: "weave-net is installed" in str(cluster.get(*cleaners)), 90)
-    cluster.kubectl("delete", "-f", "-", stdin=rendered)
+    cluster.kubectl("delete", "--ignore-not-found", "-f", "-", stdin=rendered)
 
     pods = running(cluster, "stays")
     assert failures(cluster, pods, pods, "fetch") == []

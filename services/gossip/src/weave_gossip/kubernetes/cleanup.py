@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import sys
 from contextlib import suppress
 from http import HTTPStatus
 
+from weave_gossip.kubernetes import hook_account
 from weave_gossip.kubernetes.uninstall import clean_node_objects, cleanup_command
 from weave_kubernetes import cleanup
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
@@ -54,6 +56,20 @@ async def finish(api: ApiClient, namespace: str, name: str) -> dict[str, str] | 
     return left
 
 
+async def _run(api: ApiClient, namespace: str, name: str) -> dict[str, str] | None:
+    """Like `finish`. However that ends, the account of the Job ends with it."""
+    work = asyncio.create_task(finish(api, namespace, name))
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, work.cancel)
+    try:
+        return await work
+    except asyncio.CancelledError:
+        if not work.cancelled():
+            raise
+        return {"all nodes": "the pod of the Job was terminated"}
+    finally:
+        await hook_account.give_up(api, namespace, f"{name}-cleanup")
+
+
 async def _exists(api: ApiClient, path: str) -> bool:
     try:
         return "deletionTimestamp" not in (await api.request("GET", path))["metadata"]
@@ -82,7 +98,7 @@ def main() -> int:
         sys.stderr.write("usage: cleanup NAMESPACE NAME\n")
         return 2
     try:
-        left = asyncio.run(finish(ApiClient.in_cluster(os.environ), *sys.argv[1:]))
+        left = asyncio.run(_run(ApiClient.in_cluster(os.environ), *sys.argv[1:]))
     except DomainError as error:
         left = {"all nodes": str(error)}
     sys.stdout.write(report(left))
