@@ -72,11 +72,8 @@ class Watch:
             self._most = most
             _run(self._follower._watch())
 
-    async def indexed(self, _path, _decode):
-        return self._list(self._api.cached or self._api.version)
-
-    async def pages(self, _path, _decode):
-        return self._list(self._api.version)
+    async def pages(self, _path, _decode, *, may_be_stale=False):
+        return self._list((may_be_stale and self._api.cached) or self._api.version)
 
     async def newest_version(self, _path):
         return str(self._api.version)

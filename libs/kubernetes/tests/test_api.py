@@ -52,14 +52,60 @@ async def test_one_very_long_object_neither_stops_a_list_nor_slows_all_of_it(ser
     assert len(server.requests) < 20
 
 
-async def test_indexed_list_that_is_too_long_comes_in_pages(server, monkeypatch):
+async def test_list_from_the_index_of_nodes_comes_in_pages_if_it_is_too_long(server, monkeypatch):
     monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
     for number in range(20):
-        await server.put(f"{NODES}/n{number:02}", {"metadata": {"annotations": {"a": "x" * 1000}}})
+        pod = {"spec": {"nodeName": "n1", "padding": "x" * 1000}}
+        await server.put(f"/api/v1/namespaces/a/pods/p{number:02}", pod)
 
-    items, _ = await server.client().indexed(NODES, lambda text: api.page_of(text, bool))
+    path = "/api/v1/pods?fieldSelector=spec.nodeName%3Dn1"
+    items, _ = await server.client().list(path, may_be_stale=True)
 
     assert len(items) == 20
+    assert sum("resourceVersion=0" in each for each in server.requests) == 1
+
+
+async def test_list_begins_again_when_its_token_has_expired_but_not_for_ever(server):
+    for number in range(PAGE_ITEMS + 3):
+        await server.put(f"{NODES}/n{number}", {})
+
+    server.expiries = 1
+    items, _ = await server.client().list(NODES)
+    server.expiries = 100
+
+    assert len(items) == PAGE_ITEMS + 3
+    with pytest.raises(ApiRefused, match="410"):
+        await server.client().list(NODES)
+
+
+async def test_sample_of_large_objects_ends_when_it_is_complete(server, monkeypatch):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
+    for number in range(100):
+        await server.put(f"{NODES}/n{number:02}", {"spec": "x" * 1000})
+
+    items, _ = await server.client().list(NODES, at_most=7)
+
+    assert (len(items), len(server.requests) < 10) == (7, True)
+
+
+async def test_answer_that_is_too_long_is_not_called_unreachable(server, monkeypatch):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 250)
+    await server.put(f"{NODES}/a", {"spec": "x" * 2000})
+    client = server.client()
+    monkeypatch.setattr("weave_kubernetes.testing.api_server._write_chunk", write_without_line_end)
+
+    for call in (
+        lambda: client.list(NODES),
+        lambda: client.request("GET", f"{NODES}/a"),
+        lambda: anext(client.watch(NODES, "100")),
+    ):
+        with pytest.raises(ApiAway, match="too long") as caught:
+            await call()
+        assert "unreachable" not in str(caught.value)
+
+
+def write_without_line_end(writer, part):
+    writer.write(b"%x\r\n%b\r\n" % (len(part), part.replace(b"\n", b" ")))
 
 
 async def test_list_refuses_an_object_that_is_too_long(

@@ -131,11 +131,8 @@ class Cached:
 
     cache = etcd = "100"
 
-    async def indexed(self, _path, _decode):
-        return ["cache"], self.cache
-
-    async def pages(self, _path, _decode):
-        return ["etcd"], self.etcd
+    async def pages(self, _path, _decode, *, may_be_stale=False):
+        return (["cache"], self.cache) if may_be_stale else (["etcd"], self.etcd)
 
     async def newest_version(self, _path):
         return self.etcd

@@ -2,7 +2,15 @@
 
 import pytest
 
-from weave_kubernetes.survey import NODES, SYSTEM, prefixes, read_survey
+from weave_kubernetes import api
+from weave_kubernetes.survey import (
+    NODES,
+    SYSTEM,
+    prefixes,
+    read_agent_ranges,
+    read_pods,
+    read_survey,
+)
 from weave_kubernetes.testing.api_server import node
 
 
@@ -25,3 +33,20 @@ async def test_default_of_microk8s_is_the_last_source(server, chosen, spec, prox
     survey = await read_survey(server.client(), "n1", prefixes(chosen))
 
     assert survey.pod_cidrs == prefixes(expected)
+
+
+@pytest.mark.parametrize("chosen", ["", "10.32.0.0/12"])
+async def test_settings_and_pods_are_read_among_large_objects(server, monkeypatch, chosen):
+    monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
+    large = {"metadata": {"annotations": {"of-a-tenant": "x" * 2000}}}
+    pod = large | {"spec": {"nodeName": "n0"}, "status": {"phase": "Running"}}
+    for number in range(10):
+        await server.put(f"{SYSTEM}/pods/p{number}", pod)
+        await server.put(f"{NODES}/n{number}", large)
+        spec = {"clusterIP": f"10.96.0.{number}"}
+        await server.put(f"{SYSTEM}/services/s{number}", large | {"spec": spec})
+    client = server.client()
+
+    assert len((await read_survey(client, "n0", prefixes(chosen))).service_addresses) == 10
+    assert len(await read_pods(client, "n0")) == 10
+    assert await read_agent_ranges(client, "kube-system", "weave-net") == ()

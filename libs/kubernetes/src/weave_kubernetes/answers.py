@@ -17,6 +17,10 @@ class ApiAway(NotReady):
     """The API server cannot be reached or does not answer."""
 
 
+class AnswerTooLong(ApiAway):
+    """The API server works, but its answer is longer than the client takes."""
+
+
 class ApiRefused(Conflict):
     """The API server refused the request. `status` is the HTTP status."""
 

@@ -12,11 +12,13 @@ import re
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from http import HTTPStatus
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 from urllib.parse import urlencode
 
 from weave_kubernetes.answers import (
+    AnswerTooLong,
     ApiAway,
     ApiRefused,
     Object,
@@ -45,13 +47,17 @@ MAX_OBJECT_BYTES = 8 << 20
 # An object that comes alone may be so many times as long. A tenant can fill etcd's 1.5 MiB with
 # parts that are six times as long in JSON.
 _ALONE = 4
-_ASKS_FOR_ONE = re.compile("[?&]limit=1(&|$)")
+_ASKS_FOR_SEVERAL = re.compile("[?&]limit=(?!1(&|$))")
 PAGE_ITEMS = 250
 # Each page of a long list costs the server much, so later ones grow up to this size.
 MAX_PAGE_ITEMS = 1000
-# Lets the server answer a list from its cache, which may be behind. With the version 0 it would
-# ignore the size of a page.
-FROM_CACHE = {"resourceVersion": "1", "resourceVersionMatch": "NotOlderThan"}
+# How often a list begins again after its continue token has expired.
+MAX_RESTARTS = 2
+# Lets the server answer a list from its cache, which may be behind.
+_FROM_CACHE = {"resourceVersion": "1", "resourceVersionMatch": "NotOlderThan"}
+# Only the cache has an index of pods by node; in etcd the server reads all pods of the cluster.
+# Every server uses its cache for the version 0, but then ignores the size of a page.
+_FROM_INDEX = {"resourceVersion": "0"}
 # How often a request is repeated after `Retry-After`, as in client-go, and the longest wait.
 MAX_RETRIES = 10
 MAX_RETRY_AFTER_S = 600.0
@@ -106,57 +112,71 @@ class ApiClient:
         """Sends a GET and decodes the answer. `decode` raises HttpError for invalid answers."""
         return await self._request("GET", path, None, "", decode)
 
-    async def list(self, path: str) -> tuple[list[Object], str]:
-        """All objects below a path, and the resource version from which to watch."""
-        return await self.list_as(path, lambda item: item)
+    async def list(
+        self, path: str, *, at_most: int | None = None, may_be_stale: bool = False
+    ) -> Listed[Object]:
+        """Like `pages`, with whole objects."""
+        return await self.list_as(
+            path, lambda item: item, at_most=at_most, may_be_stale=may_be_stale
+        )
 
-    async def list_as(self, path: str, parse: Callable[[Object], T]) -> Listed[T]:
-        """Like `list`, but parses each object."""
-        return await self.pages(path, lambda text: page_of(text, parse))
+    async def list_as(
+        self,
+        path: str,
+        parse: Callable[[Object], T],
+        *,
+        at_most: int | None = None,
+        may_be_stale: bool = False,
+    ) -> Listed[T]:
+        """Like `pages`, and parses each object."""
+        return await self.pages(
+            path, lambda text: page_of(text, parse), at_most=at_most, may_be_stale=may_be_stale
+        )
 
     async def pages(
-        self, path: str, decode: Callable[[bytes], Page[T]], *, may_be_stale: bool = False
+        self,
+        path: str,
+        decode: Callable[[bytes], Page[T]],
+        *,
+        at_most: int | None = None,
+        may_be_stale: bool = False,
     ) -> Listed[T]:
-        """Like `list`, but decodes page by page, so that only one page is in memory."""
+        """The objects below a path, or the first `at_most`. Only one page is in memory at a time.
+
+        `may_be_stale`: the server may answer from its cache. `decode` sees a page again if the
+        list has to begin again.
+        """
         items: list[T] = []
-        most = MAX_PAGE_ITEMS
-        query = FROM_CACHE if may_be_stale else {}
+        most, restarts = MAX_PAGE_ITEMS, MAX_RESTARTS
+        first = _FROM_CACHE if may_be_stale else {}
+        query = _FROM_INDEX if may_be_stale and "spec.nodeName" in path else first
 
         def read(text: bytes) -> tuple[Page[T], int]:
             return decode(text), len(text)
 
         while True:
             limit = min(most, max(PAGE_ITEMS, len(items) // 10))
+            limit = min(limit, at_most - len(items)) if at_most else limit
             try:
                 page, size = await self.get(with_query(path, query | {"limit": str(limit)}), read)
-            except ApiAway as error:
+            except AnswerTooLong:
                 # A tenant can write objects of a megabyte.
-                if limit == 1 or not isinstance(error.__cause__, TooLong):
+                if limit == 1:
                     raise
-                most = max(1, limit // 4)
+                most, query = max(1, limit // 4), query if "continue" in query else first
+                continue
+            except ApiRefused as error:
+                # The token has expired: etcd has compacted the version of the first page.
+                if error.status != HTTPStatus.GONE or not restarts:
+                    raise
+                items, query, restarts = [], {}, restarts - 1
                 continue
             if size < MAX_OBJECT_BYTES // 8:
                 most = min(MAX_PAGE_ITEMS, 4 * most)
             items += page.items
-            if not page.following:
+            if not page.following or (at_most and len(items) >= at_most):
                 return items, page.version
             query = {"continue": page.following}
-
-    async def indexed(self, path: str, decode: Callable[[bytes], Page[T]]) -> Listed[T]:
-        """Lists from the server's cache, which may be behind, but has an index of pods by node.
-
-        In etcd the server would read all pods of the cluster. With the version 0 there are no
-        pages, so a list that is too long for one answer comes from etcd all the same.
-        """
-        try:
-            page = await self.get(with_query(path, {"resourceVersion": "0"}), decode)
-        except ApiAway as error:
-            if not isinstance(error.__cause__, TooLong):
-                raise
-        else:
-            if not page.following:
-                return list(page.items), page.version
-        return await self.pages(path, decode)
 
     async def newest_version(self, path: str) -> str:
         """The version that a list would have now. Reads at most one object."""
@@ -219,6 +239,11 @@ class ApiClient:
     def away(self, error: BaseException) -> ApiAway:
         """The error for a server that does not answer, or answers with invalid data."""
         place = format_endpoint(self._host, self._port)
+        if isinstance(error, TooLong):
+            most = _ALONE * MAX_OBJECT_BYTES >> 20
+            return AnswerTooLong(
+                f"an answer of the API server at {place} is too long: an object may have {most} MiB"
+            )
         return ApiAway(f"the API server at {place} is unreachable: {words_of(error)}")
 
     async def _request(
@@ -232,7 +257,7 @@ class ApiClient:
                     asyncio.timeout(TIMEOUT_S),
                     self._exchange(method, path, body, kind) as response,
                 ):
-                    times = _ALONE if _ASKS_FOR_ONE.search(path) else 1
+                    times = 1 if _ASKS_FOR_SEVERAL.search(path) else _ALONE
                     answer = await response.read_all(times * MAX_OBJECT_BYTES)
                 # After another status, a write may have happened.
                 may_repeat = method == "GET" or response.status == 429

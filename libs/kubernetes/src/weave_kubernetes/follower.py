@@ -131,7 +131,7 @@ class Follower(Generic[T]):
 
     async def _list(self) -> tuple[list[T], str]:
         if "spec.nodeName" in self._path:
-            items, version = await self._api.indexed(self._path, self._codec.page)
+            items, version = await self._api.pages(self._path, self._codec.page, may_be_stale=True)
             # A cache that lags would bring back labels that the listener has seen removed.
             if not self._is_past(version) or await self._has_gone_back():
                 return items, version

@@ -6,12 +6,12 @@ import ipaddress
 import json
 import logging
 import re
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_kubernetes.api import FROM_CACHE, ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
 from weave_model.prefix import Prefix
 from weave_runtime.observability.logs import once_per
 
@@ -26,10 +26,13 @@ UNINSTALL_CONDITION = "WeaveUninstall"
 SYSTEM = "/api/v1/namespaces/kube-system"
 # The label of the Nodes of the control plane.
 SERVERS = "node-role.kubernetes.io/control-plane"
+SERVER_NODES = with_query(NODES, {"labelSelector": SERVERS})
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
 _FORBIDDEN, _NOT_FOUND = 403, 404
 # Servers have the same settings, so a few of them are enough.
-_FEW = "5"
+_FEW = 5
+# Each node reads these lists, so the cost must not grow with the cluster.
+_MANY = 500
 # The defaults of k3s and RKE2.
 _RANCHER_PODS, _RANCHER_SERVICES = "10.42.0.0/16", "10.43.0.0/16"
 # The default of MicroK8s, whose real setting is only in files of the hosts.
@@ -118,24 +121,26 @@ async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) 
     """Reads all Nodes only while no `ranges` are chosen. Raises ApiAway and ApiRefused."""
     survey = Survey()
     # Later surveys are repeated, so an old answer does not last.
-    cache = FROM_CACHE if ranges else {}
-    for item in await _page(api, SERVICE_CIDRS):
+    may_be_stale = bool(ranges)
+    for item in await _some(api, SERVICE_CIDRS, _MANY):
         survey.service_cidrs += prefixes(_at(item, "spec", "cidrs"))
     survey.add_proxy(await _get(api, f"{SYSTEM}/configmaps/kube-proxy"))
     for label in ("component", "k8s-app"):
         selector = f"{label} in (kube-controller-manager,kube-proxy)"
-        for pod in await _page(api, f"{SYSTEM}/pods", labelSelector=selector, limit=_FEW, **cache):
+        path = with_query(f"{SYSTEM}/pods", {"labelSelector": selector})
+        for pod in await _some(api, path, _FEW, may_be_stale=may_be_stale):
             survey.add_program(pod)
     survey.add_kubeadm(await _get(api, f"{SYSTEM}/configmaps/kubeadm-config"))
     if ranges:
-        servers = await _page(api, NODES, labelSelector=SERVERS, limit=_FEW, **cache)
+        servers = await _some(api, SERVER_NODES, _FEW, may_be_stale=True)
         for item in filter(None, (*servers, await _get(api, f"{NODES}/{node}"))):
             survey.add_node(item)
     else:
-        await api.list_as(NODES, survey.add_node)
+        # A list that begins again shows some Nodes twice.
+        survey.nodes = len((await api.list_as(NODES, survey.add_node))[0])
     cidrs = survey.service_cidrs
     if not cidrs or any(cidr.contains(each) for cidr in cidrs for each in ranges):
-        for item in await _page(api, "/api/v1/services", limit="500"):
+        for item in await _some(api, "/api/v1/services", _MANY):
             given = _at(item, "spec", "clusterIPs") or _at(item, "spec", "clusterIP")
             survey.service_addresses.update(prefixes(given))
     return survey
@@ -143,19 +148,27 @@ async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) 
 
 async def read_pods(api: ApiClient, node: str) -> dict[str, tuple[Prefix, ...]]:
     """The addresses of the running pods of a node, without those on the host's network."""
-    # With version 0 the API server answers from its cache, which has an index of nodes.
-    selector = f"spec.nodeName={node}"
-    return {
-        f"{_at(pod, 'metadata', 'namespace')}/{_at(pod, 'metadata', 'name')}": addresses_of(pod)
-        for pod in await _page(api, "/api/v1/pods", fieldSelector=selector, resourceVersion="0")
-        if _at(pod, "status", "phase") == "Running" and not _at(pod, "spec", "hostNetwork")
-    }
+
+    def entry(pod: Object) -> tuple[str, tuple[Prefix, ...]] | None:
+        if _at(pod, "status", "phase") != "Running" or _at(pod, "spec", "hostNetwork"):
+            return None
+        return f"{_at(pod, 'metadata', 'namespace')}/{pod['metadata']['name']}", addresses_of(pod)
+
+    with _optional():
+        entries, _ = await api.list_as(pods_on(node), entry, may_be_stale=True)
+        return dict(filter(None, entries))
+    return {}
+
+
+def pods_on(node: str) -> str:
+    """The path of the list of a node's pods."""
+    return with_query("/api/v1/pods", {"fieldSelector": f"spec.nodeName={node}"})
 
 
 async def read_agent_ranges(api: ApiClient, namespace: str, name: str) -> tuple[Prefix, ...]:
     """IPALLOC_RANGE of a pod of weave-net that a rollout has not replaced yet."""
     path = f"/api/v1/namespaces/{namespace}/pods"
-    for pod in await _page(api, path, labelSelector=f"name={name}", limit="50"):
+    for pod in await _some(api, with_query(path, {"labelSelector": f"name={name}"}), 50):
         # A pod that ends may be left from an uninstall.
         if not _at(pod, "metadata", "deletionTimestamp"):
             for container in _at(pod, "spec", "containers") or ():
@@ -202,19 +215,30 @@ def prefixes(value: object) -> tuple[Prefix, ...]:
     return tuple(sorted(found))
 
 
-async def _page(api: ApiClient, path: str, **query: str) -> list[Object]:
-    return (await _get(api, with_query(path, query))).get("items") or []
+async def _some(
+    api: ApiClient, path: str, at_most: int, *, may_be_stale: bool = False
+) -> list[Object]:
+    with _optional():
+        return (await api.list(path, at_most=at_most, may_be_stale=may_be_stale))[0]
+    return []
 
 
 async def _get(api: ApiClient, path: str) -> Object:
-    try:
+    with _optional():
         return await api.request("GET", path)
+    return {}
+
+
+@contextmanager
+def _optional() -> Iterator[None]:
+    """Ends the block if the cluster lacks the object, or does not show it."""
+    try:
+        yield
     except ApiRefused as error:
         if error.status == _FORBIDDEN:
             log.warning("cannot read a network setting of the cluster: %s", error)
         elif error.status != _NOT_FOUND:
             raise
-        return {}
 
 
 def _at(value: Any, *keys: str) -> Any:

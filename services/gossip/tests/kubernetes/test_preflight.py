@@ -99,6 +99,20 @@ async def test_node_that_we_serve_passes_at_a_boot(server, tmp_path, is_away):
     assert not gate.is_new
 
 
+@pytest.mark.parametrize(("count", "size"), [(400, 25_000), (10, 1_000_000)])
+async def test_new_node_with_a_long_list_of_pods_passes(server, tmp_path, count, size):
+    await server.put("/api/v1/nodes/n1", node())
+    ended = {"spec": {"nodeName": "n1", "padding": "x" * size}, "status": {"phase": "Succeeded"}}
+    for number in range(count):
+        await server.put(f"/api/v1/namespaces/kube-system/pods/{number}", ended)
+    gate = gate_of(server, tmp_path, Conflists())
+
+    async with asyncio.timeout(10):
+        await gate.await_free_node()
+
+    assert gate.is_new
+
+
 async def test_node_that_was_never_switched_passes_at_the_end_of_a_migration(server, tmp_path):
     beside = node(READY)
     beside["metadata"]["annotations"]["weave-net.io/migration"] = "beside"

@@ -43,6 +43,7 @@ class FakeApiServer(ObjectStore):
 
     `is_away`: it closes each connection at once. `hangs`: it answers no connection until `cut`.
     `retry_after`: the next requests get 429, each with one of these values.
+    `expiries`: so many of the next requests with a continue token get 410.
     `forbidden`: the methods and resources that RBAC does not allow.
     `listener` is a bound socket, for example one of another network namespace.
     """
@@ -61,6 +62,7 @@ class FakeApiServer(ObjectStore):
         self.requests: list[str] = []
         self.connections = 0
         self.retry_after: list[str] = []
+        self.expiries = 0
         self.forbidden: set[str] = set()
         self._folder = folder
         self._host = host
@@ -181,6 +183,9 @@ class FakeApiServer(ObjectStore):
             case "GET" if path.rpartition("/")[2] in _LISTS and self._is_defined(path):
                 if "continue" in query and "resourceVersionMatch" in query:
                     raise Refuse(422, "resourceVersionMatch is forbidden when continue is provided")
+                if "continue" in query and self.expiries:
+                    self.expiries -= 1
+                    raise Refuse(410, "The provided continue parameter is too old")
                 return self.page(path, query)
             case "POST":
                 item = json.loads(body)

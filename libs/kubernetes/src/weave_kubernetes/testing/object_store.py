@@ -57,7 +57,10 @@ class ObjectStore:
             for path, item in sorted(self.objects.items())
             if _is_below(path, folder) and _is_selected(item, selector)
         ]
-        start, limit = int(query.get("continue", "0")), int(query.get("limit", "500"))
+        start, limit = int(query.get("continue", "0")), int(query.get("limit", len(found)))
+        # The cache of a real server ignores the limit, too.
+        if query.get("resourceVersion") == "0":
+            limit = len(found)
         metadata = {"resourceVersion": str(self._version)}
         if len(found) > start + limit:
             metadata["continue"] = str(start + limit)

@@ -66,7 +66,7 @@ class Response:
                 if line.strip():
                     yield line
             if len(rest) > limit:
-                raise HttpError("a line of the answer is too long")
+                raise TooLong("a line of the answer is too long")
 
     async def _part(self) -> bytes:
         """The next part of the body. Empty at its end."""

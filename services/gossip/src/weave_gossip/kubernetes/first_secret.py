@@ -56,9 +56,8 @@ async def _has_mesh(api: ApiClient, namespace: str, owner: str) -> bool:
     agents = await api.request("GET", f"/apis/apps/v1/namespaces/{namespace}/daemonsets/{owner}")
     if not (agents.get("status") or {}).get("numberReady"):
         return False
-    query = {"labelSelector": f"name={owner}", "limit": "20"}
-    some = await api.request("GET", with_query(f"/api/v1/namespaces/{namespace}/pods", query))
-    pods = some.get("items") or []
+    path = with_query(f"/api/v1/namespaces/{namespace}/pods", {"labelSelector": f"name={owner}"})
+    pods, _ = await api.list(path, at_most=20)
     ours = [pod for pod in pods if not old_network({"spec": {"template": pod}})]
     return ours == pods or any(condition(pod, "Ready").get("status") == "True" for pod in ours)
 

@@ -9,9 +9,10 @@ from weave_gossip.kubernetes.obstacles import wait_out
 from weave_gossip.kubernetes.preflight import other_network
 from weave_gossip.kubernetes.ranges import clashes, host_network
 from weave_kubernetes import k3s
+from weave_kubernetes.answers import AnswerTooLong
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
 from weave_kubernetes.migration import ANNOTATION
-from weave_kubernetes.survey import NODES, SERVERS, SYSTEM, is_served
+from weave_kubernetes.survey import NODES, SERVER_NODES, SYSTEM, is_served, pods_on
 from weave_model.prefix import Prefix
 from weave_model.problem import Problem, Severity
 from weave_runtime.filesystem import conflists
@@ -20,6 +21,7 @@ from weave_runtime.store import former_state
 
 # How long a node with our conflist asks. At a boot, kube-proxy may not run yet.
 ASK_S = 2.0
+_LABELLED = with_query(f"{SYSTEM}/pods", {"labelSelector": "name=weave-net"})
 _NO_CONFLISTS = Problem(
     "gossip",
     "preflight",
@@ -73,28 +75,26 @@ class Preflight:
             return _no_answer(error)
 
     async def _see(self, node: Object, found: conflists.Conflists) -> other_network.Sight:
-        is_k3s = k3s.start_of(node)
-        here = f"spec.nodeName={self._config.kube_node}"
+        api = self._api
+        here = pods_on(self._config.kube_node)
+        pods, _ = await api.list_as(here, other_network.needed_of, may_be_stale=True)
+        servers = (await api.list(SERVER_NODES, at_most=5))[0] if k3s.start_of(node) else ()
+        labelled, _ = await api.list_as(_LABELLED, other_network.needed_of, at_most=20)
         return other_network.Sight(
             node,
             found,
-            pods=await self._list("/api/v1/pods", fieldSelector=here, resourceVersion="0"),
-            servers=await self._list(NODES, labelSelector=SERVERS, limit="5") if is_k3s else (),
-            labelled=await self._list(f"{SYSTEM}/pods", labelSelector="name=weave-net", limit="20"),
+            pods=pods,
+            servers=servers,
+            labelled=labelled,
             # Ours would have ended the preflight.
             has_weave_net_links=former_state.has_pods(),
             has_weave_net_name=self._config.coordination == "configmap:kube-system/weave-net",
         )
 
-    async def _list(self, path: str, **query: str) -> list[Object]:
-        return (await self._api.request("GET", with_query(path, query))).get("items") or []
-
 
 def _no_answer(error: Exception) -> Problem:
-    return Problem(
-        "gossip",
-        "api-server",
-        Severity.ERROR,
-        f"cannot find out whether another network serves this node: {error}",
-        "Let this node reach the API server. Without kube-proxy, set kubernetes.apiServer",
-    )
+    remedy = "Let this node reach the API server. Without kube-proxy, set kubernetes.apiServer"
+    if isinstance(error, AnswerTooLong):
+        remedy = "Make the largest pod of this node, or its Node object, smaller"
+    cause = f"cannot find out whether another network serves this node: {error}"
+    return Problem("gossip", "api-server", Severity.ERROR, cause, remedy)

@@ -50,6 +50,21 @@ class Sight:
     has_weave_net_name: bool = False
 
 
+def needed_of(pod: Object) -> Object:
+    """The parts of a pod that `find` reads. Whole pods of a node may not fit into memory."""
+    metadata, spec = pod["metadata"], pod.get("spec") or {}
+    keys = metadata.keys() & {"namespace", "ownerReferences", "deletionTimestamp"}
+    return {
+        "metadata": {key: metadata[key] for key in keys},
+        "spec": {
+            "hostNetwork": spec.get("hostNetwork"),
+            "volumes": [each for each in spec.get("volumes") or () if "hostPath" in each],
+            "containers": [{"image": each.get("image", "")} for each in spec.get("containers", ())],
+        },
+        "status": pod.get("status") or {},
+    }
+
+
 def find(sight: Sight) -> Problem | None:
     """The network that serves this node. None: weave-net may take the node over."""
     if any(each.is_server and each.has_flannel for each in k3s.starts(sight.servers)):

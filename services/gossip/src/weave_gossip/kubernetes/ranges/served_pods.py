@@ -18,8 +18,9 @@ from weave_kubernetes.survey import NODES, addresses_of, has_running_sandbox, is
 from weave_model.prefix import Prefix, overlap, subtract
 from weave_model.problem import Problem, Severity
 
+_PODS = with_query("/api/v1/pods", {"fieldSelector": old_pods.RUNNING})
 # Each new node reads them, so the cost must not grow with the cluster.
-_PAGE = with_query("/api/v1/pods", {"fieldSelector": old_pods.RUNNING, "limit": "200"})
+_READ_PODS = 200
 _ASKED_NODES, _ENOUGH_NODES = 20, 3
 
 # Node and address.
@@ -29,16 +30,22 @@ ServedPods = tuple[tuple[str, Prefix], ...]
 async def read(api: ApiClient, daemon_set: str, former: Collection[Prefix], but: str) -> ServedPods:
     """`daemon_set` is the path of ours. Leaves out the node `but`, and the ranges of a `former`
     network. Raises ApiAway and ApiRefused."""
-    pods = list(filter(has_running_sandbox, (await api.request("GET", _PAGE)).get("items") or ()))
+
+    def facts(pod: Object) -> tuple[str, tuple[Prefix, ...], str] | None:
+        if not has_running_sandbox(pod):
+            return None
+        return pod["spec"].get("nodeName", but), addresses_of(pod), old_pods.started(pod)
+
+    pods = list(filter(None, (await api.list_as(_PODS, facts, at_most=_READ_PODS))[0]))
     installed = ""
     if pods:
         with suppress(ApiRefused):
             metadata = (await api.request("GET", daemon_set))["metadata"]
             installed = metadata.get("creationTimestamp", "")
     held: dict[str, list[Prefix]] = {}
-    for pod in pods:
-        node, addresses = pod["spec"].get("nodeName", but), subtract(addresses_of(pod), former)
-        if addresses and node != but and not "" < old_pods.started(pod) < installed:
+    for node, all_addresses, started in pods:
+        addresses = subtract(all_addresses, former)
+        if addresses and node != but and not "" < started < installed:
             held.setdefault(node, []).extend(addresses)
     served: list[str] = []
     for node in islice(held, _ASKED_NODES):
