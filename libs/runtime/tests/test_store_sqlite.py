@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sqlite3
+import subprocess
+import sys
 import threading
 from pathlib import Path
 
@@ -204,3 +206,44 @@ async def test_journal_of_a_lost_file_does_not_get_into_the_new_one(tmp_path: Pa
 
     assert journal != b""
     assert found == {}
+
+
+OPEN = """
+import asyncio, os, pathlib, sys
+from weave_runtime.store import StoreError, open_store, sqlite
+async def main():
+    os.seteuid(int(sys.argv[1]))
+    try:
+        await (await open_store("", pathlib.Path("/run/disk/state"), owner="toy")).close()
+    except StoreError as error:
+        print(error)
+asyncio.run(main())
+"""
+
+
+@pytest.mark.kernel
+@pytest.mark.parametrize("has_state", [False, True])
+@pytest.mark.parametrize(
+    ("fault", "user", "cause"),
+    [
+        ("for n in $(seq 50); do touch f$n; done", 0, "no free inodes"),
+        ("mount -o remount,ro /run/disk", 0, "Read-only file system"),
+        ("cat /dev/zero >full", 0, "No space left on device"),
+        ("chown -R 65534 state; chmod 555 state", 65534, "Permission denied for the user 65534"),
+        ("chmod 777 state; touch state/state.db-wal", 65534, "Permission denied"),
+    ],
+)
+def test_store_that_cannot_be_opened_names_the_cause(fault, user, cause, has_state):
+    if "db-wal" in fault and not has_state:
+        fault = "chmod 700 state"
+    script = f"""
+        mount -t tmpfs none /run; mkdir /run/disk
+        mount -t tmpfs -o size=1m,nr_inodes=20 none /run/disk; cd /run/disk; mkdir state
+        {'"$@" 0' * has_state}
+        {fault}; exec "$@" {user}"""
+    argv = ["unshare", "--mount", "sh", "-c", script, "sh", sys.executable, "-c", OPEN]
+
+    said = subprocess.run(argv, capture_output=True, text=True, check=True, umask=0o022).stdout
+
+    assert said.startswith("/run/disk/state/state.db cannot be opened: ")
+    assert cause in said

@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import fcntl
 import logging
 import os
 import sqlite3
+import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -33,6 +35,8 @@ FILE_NAME = "state.db"
 # "weav" in bytes 68 to 71 of SQLite's header marks a file of ours.
 _APPLICATION_ID = 0x77656176
 _PART_BYTES = 1 << 16
+# A store needs so many files at once: its own, and two for the journal.
+_FILES = 3
 _MOVE_AWAY = "move it away to start without its state"
 
 
@@ -94,13 +98,15 @@ class SqliteBackend:
         except BlockingIOError as error:
             raise StoreError(f"{self._path} is in use by another process") from error
         except OSError as error:
-            raise StoreError(f"{self._path} cannot be opened: {error.strerror}") from error
+            cause = _words_of(error, self._path)
+            raise StoreError(f"{self._path} cannot be opened: {cause}") from error
         except sqlite3.Error as error:
             if error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
                 raise StoreError(f"{self._path} is in use by another process") from error
             if error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
                 raise StoreError(f"{self._path} is damaged ({error}): {_MOVE_AWAY}") from error
-            raise StoreError(f"{self._path} cannot be opened: {error}") from error
+            cause = _obstacle(self._path) or error
+            raise StoreError(f"{self._path} cannot be opened: {cause}") from error
 
     def _read(self, prefix: str) -> dict[str, bytes]:
         assert self._db
@@ -137,6 +143,34 @@ def _connect(path: Path, mode: str) -> sqlite3.Connection:
     return sqlite3.connect(
         f"{path.absolute().as_uri()}?mode={mode}", uri=True, timeout=0, isolation_level=None
     )
+
+
+def _obstacle(path: Path) -> str:
+    """Why the system refuses what SQLite needs, which SQLite does not tell. Empty: it does not."""
+    try:
+        for suffix in ("", "-wal", "-shm"):
+            with contextlib.suppress(FileNotFoundError):
+                os.close(os.open(f"{path}{suffix}", os.O_RDWR))
+        with contextlib.ExitStack() as files:
+            for _ in range(_FILES):
+                file = files.enter_context(tempfile.TemporaryFile(dir=path.parent))
+                file.write(bytes(_PART_BYTES))
+                file.flush()
+    except OSError as error:
+        return _words_of(error, path)
+    return ""
+
+
+def _words_of(error: OSError, path: Path) -> str:
+    if error.errno == errno.EACCES:
+        return f"{error.strerror} for the user {os.geteuid()}: check the folder and its files"
+    if error.errno == errno.ENOSPC:
+        with contextlib.suppress(OSError):
+            space = os.statvfs(next(each for each in path.parents if each.exists()))
+            # Some file systems do not count inodes.
+            if space.f_files and space.f_favail < _FILES:
+                return "its file system has no free inodes: delete files there"
+    return str(error.strerror)
 
 
 def _is_blank(path: Path) -> bool:
