@@ -24,7 +24,7 @@ from weave_runtime.lifecycle.core_dumps import forbid_core_dumps
 from weave_runtime.lifecycle.options import CommonOptions
 from weave_runtime.observability import exports, logs
 from weave_runtime.problems import problem_file
-from weave_runtime.problems.problem_list import one_line, read_log
+from weave_runtime.problems.problem_list import one_line, read_log, remedy_for
 from weave_runtime.tasks.cancelling import cancel_until_done
 
 C = TypeVar("C", bound=CommonOptions)
@@ -149,7 +149,8 @@ def run(
 def _leave_reason(service: str, folder: Path, reason: str) -> None:
     if reason:
         cause = one_line(f"{service} has exited: {reason}")
-        remedy = f"Remove that cause, so that its next start succeeds. {read_log(service)}"
+        usual = f"Remove that cause, so that its next start succeeds. {read_log(service)}"
+        remedy = remedy_for(cause, usual)
         problem_file.write_exit(folder, Problem(service, "exited", Severity.ERROR, cause, remedy))
     else:
         problem_file.write(folder, [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -13,6 +14,11 @@ MAX_OF_KIND = 8
 MAX_LETTERS = 1000
 MAX_NAMES = 5
 WAIT = "Wait for a moment. If that lasts, solve the other problems first"
+# The name of such a store. Its errors reach the status by many ways, and through other services.
+_REDIS = re.compile(r"Redis at (redis|rediss|unix)://")
+_REPAIR_REDIS = (
+    "Start Redis, and let this node reach it. If it answers, correct there what the message names"
+)
 
 
 def read_log(service: str) -> str:
@@ -21,6 +27,11 @@ def read_log(service: str) -> str:
         f"Read the log of {service}, with `kubectl logs POD -c {service}` or "
         f"`journalctl -u weave@{service}`"
     )
+
+
+def remedy_for(cause: str, usual: str) -> str:
+    """The usual remedy, unless the cause is a fault of Redis."""
+    return _REPAIR_REDIS if _REDIS.search(cause) else usual
 
 
 def failing(service: str, work: Iterable[str]) -> Iterator[Problem]:
@@ -80,5 +91,5 @@ def _message(problem: Problem, cause: str) -> types_pb2.Problem:
         kind=problem.kind,
         severity=types_pb2.Severity.Value(f"SEVERITY_{problem.severity.name}"),
         cause=one_line(cause),
-        remedy=one_line(problem.remedy),
+        remedy=one_line(remedy_for(cause, problem.remedy)),
     )

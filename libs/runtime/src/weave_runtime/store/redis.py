@@ -41,7 +41,7 @@ class RedisBackend:
         self, url: str, owner: str, is_last_life: Callable[[], bool] = lambda: False
     ) -> None:
         self._is_last_life = is_last_life
-        self.name = hide_password(url)
+        self.name = f"Redis at {hide_password(url)}"
         self._key = f"weave:{owner}:state"
         # All entries, for the case that Redis loses the hash.
         self._copy: dict[str, bytes] = {}
@@ -56,7 +56,7 @@ class RedisBackend:
                 **(_TLS if url.startswith("rediss:") else {}),
             )
         except ValueError as error:
-            raise StoreError(f"{self.name} is not a Redis URL: {error}") from None
+            raise StoreError(f"{hide_password(url)} is not a Redis URL: {error}") from None
 
     @classmethod
     async def open(
