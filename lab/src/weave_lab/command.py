@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from weave_lab.errors import CommandFailed, LabError
 
@@ -12,6 +13,18 @@ from weave_lab.errors import CommandFailed, LabError
 DEFAULT_TIMEOUT_S = 30.0
 # An emulated machine needs a multiple of all times.
 SLOWNESS = int(os.environ.get("LAB_SLOWNESS", "1"))
+# The services have users of their own, and must be able to read what the lab has created.
+_UMASK = 0o022
+
+
+@contextlib.contextmanager
+def usual_umask() -> Iterator[None]:
+    """Gives this process, and the programs that it starts meanwhile, the umask of a lab."""
+    before = os.umask(_UMASK)
+    try:
+        yield
+    finally:
+        os.umask(before)
 
 
 def run(
@@ -35,6 +48,7 @@ def run(
             timeout=timeout_s * SLOWNESS,
             env=None if environment is None else dict(environment),
             check=False,
+            umask=_UMASK,
         )
     except subprocess.TimeoutExpired as error:
         raise CommandFailed(argv, None, _text(error.stderr)) from error

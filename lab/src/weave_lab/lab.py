@@ -23,6 +23,7 @@ from weave_lab import (
     services,
     underlay,
 )
+from weave_lab.command import usual_umask
 from weave_lab.errors import LabError
 from weave_lab.executable import ensure_executable, host_executable
 from weave_lab.host import Trait
@@ -62,6 +63,7 @@ class Lab:
         self.layout = LabLayout(spec.name)
 
     @classmethod
+    @usual_umask()
     def create(
         cls, spec: LabSpec, progress: Progress = lambda _: None, *, detached: bool = False
     ) -> Lab:

@@ -16,7 +16,7 @@ from multiprocessing.connection import wait
 from pathlib import Path
 
 from weave_lab import syscalls
-from weave_lab.command import SLOWNESS
+from weave_lab.command import SLOWNESS, usual_umask
 from weave_lab.errors import LabError
 from weave_runtime.filesystem.files import replace_file
 
@@ -109,6 +109,7 @@ class _Gone(Exception):
     """The pid now belongs to another process or a zombie."""
 
 
+@usual_umask()
 def spawn(argv: list[str], environment: Mapping[str, str], *, stdout: int, stderr: int) -> int:
     """Starts a program in its own session, so that it survives this process. Returns its pid."""
     files: list[tuple[int | str, ...]] = [
