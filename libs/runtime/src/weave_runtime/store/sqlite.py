@@ -105,7 +105,7 @@ class SqliteBackend:
                 raise StoreError(f"{self._path} is in use by another process") from error
             if error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
                 raise StoreError(f"{self._path} is damaged ({error}): {_MOVE_AWAY}") from error
-            cause = _obstacle(self._path) or error
+            cause = _obstacle(self._path) or str(error)
             raise StoreError(f"{self._path} cannot be opened: {cause}") from error
 
     def _read(self, prefix: str) -> dict[str, bytes]:
