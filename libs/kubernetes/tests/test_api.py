@@ -78,6 +78,21 @@ async def test_list_begins_again_when_its_token_has_expired_but_not_for_ever(ser
         await server.client().list(NODES)
 
 
+async def test_list_reads_smaller_pages_when_the_server_is_too_slow_for_one(server, monkeypatch):
+    monkeypatch.setattr(api, "TIMEOUT_S", 0.5)
+    answer = server._answer
+
+    async def slow_for_long_pages(method, path, query, body):
+        await asyncio.sleep(60 * (int(query["limit"]) > 100))
+        return await answer(method, path, query, body)
+
+    monkeypatch.setattr(server, "_answer", slow_for_long_pages)
+    for number in range(20):
+        await server.put(f"{NODES}/n{number:02}", {})
+
+    assert len((await server.client().list(NODES))[0]) == 20
+
+
 async def test_sample_of_large_objects_ends_when_it_is_complete(server, monkeypatch):
     monkeypatch.setattr(api, "MAX_OBJECT_BYTES", 5000)
     for number in range(100):

@@ -159,11 +159,14 @@ class ApiClient:
             limit = min(limit, at_most - len(items)) if at_most else limit
             try:
                 page, size = await self.get(with_query(path, query | {"limit": str(limit)}), read)
-            except AnswerTooLong:
-                # A tenant can write objects of a megabyte.
-                if limit == 1:
+            except ApiAway as error:
+                # A tenant can write objects of a megabyte. A server needs longer than a request
+                # may take to begin a page with hundreds of them.
+                is_late = isinstance(error.__cause__, TimeoutError)
+                if limit == 1 or not (is_late or isinstance(error, AnswerTooLong)):
                     raise
-                most, query = max(1, limit // 4), query if "continue" in query else first
+                most = 1 if is_late else max(1, limit // 4)
+                query = query if "continue" in query else first
                 continue
             except ApiRefused as error:
                 # The token has expired: etcd has compacted the version of the first page.

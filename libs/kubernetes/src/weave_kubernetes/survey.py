@@ -6,14 +6,16 @@ import ipaddress
 import json
 import logging
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
 
 from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
 from weave_model.prefix import Prefix
 from weave_runtime.observability.logs import once_per
+
+T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 log.addFilter(once_per(3600))
@@ -154,10 +156,8 @@ async def read_pods(api: ApiClient, node: str) -> dict[str, tuple[Prefix, ...]]:
             return None
         return f"{_at(pod, 'metadata', 'namespace')}/{pod['metadata']['name']}", addresses_of(pod)
 
-    with _optional():
-        entries, _ = await api.list_as(pods_on(node), entry, may_be_stale=True)
-        return dict(filter(None, entries))
-    return {}
+    entries, _ = await _optional(api.list_as(pods_on(node), entry, may_be_stale=True), ([], ""))
+    return dict(filter(None, entries))
 
 
 def pods_on(node: str) -> str:
@@ -218,27 +218,24 @@ def prefixes(value: object) -> tuple[Prefix, ...]:
 async def _some(
     api: ApiClient, path: str, at_most: int, *, may_be_stale: bool = False
 ) -> list[Object]:
-    with _optional():
-        return (await api.list(path, at_most=at_most, may_be_stale=may_be_stale))[0]
-    return []
+    found, _ = await _optional(api.list(path, at_most=at_most, may_be_stale=may_be_stale), ([], ""))
+    return found
 
 
 async def _get(api: ApiClient, path: str) -> Object:
-    with _optional():
-        return await api.request("GET", path)
-    return {}
+    return await _optional(api.request("GET", path), {})
 
 
-@contextmanager
-def _optional() -> Iterator[None]:
-    """Ends the block if the cluster lacks the object, or does not show it."""
+async def _optional(read: Awaitable[T], nothing: T) -> T:
+    """Returns `nothing` if the cluster lacks the object, or does not show it."""
     try:
-        yield
+        return await read
     except ApiRefused as error:
         if error.status == _FORBIDDEN:
             log.warning("cannot read a network setting of the cluster: %s", error)
         elif error.status != _NOT_FOUND:
             raise
+        return nothing
 
 
 def _at(value: Any, *keys: str) -> Any:
