@@ -36,7 +36,7 @@ async def test_all_objects_are_hooks_and_the_job_comes_last(server, present, tmp
 
 @pytest.mark.parametrize("name", [NAME, "weave-net-uninstall"])
 async def test_account_expires_after_the_deadline_of_its_job(server, present, tmp_path, name):
-    """test_hook_accounts.py runs the Jobs."""
+    """tests/k8s/hook_accounts.py runs the Jobs."""
     items = await upgraded(server, tmp_path, {})
 
     expiry, job = (one(items, "Job", each)["spec"] for each in (f"{name}-expiry", name))

@@ -1,6 +1,7 @@
 """A failed uninstall leaves no account with rights: real Helm, API server and controllers.
 
 There is no node. The test runs the commands of the Jobs, and reports their ends as a kubelet does.
+It downloads Helm, so it runs outside the enclosure. It needs root.
 """
 
 import json
@@ -18,7 +19,7 @@ from tests.k8s.binaries import find
 from tests.k8s.rendering import CHART
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.kernel, pytest.mark.nightly, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 SYSTEM = "--namespace=kube-system"
 RIGHTS = "serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings"
