@@ -240,6 +240,23 @@ def test_life_with_systemd():
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize("words", ["", "--open-mesh"])
+def test_second_launch_and_boot_change_no_secret(words):
+    with hosts("t-kept", 1) as (host,):
+        host.boot()
+        host.sh(f"weave launch {words}; weave prime")
+        kept = host.sh("cat /var/lib/weave/launch/*")
+
+        said = host.sh("weave launch")
+        host.boot()
+
+        host.until("weave prime; weave status | grep 'DataPath: ready'")
+        assert ("any host can join" in said) is bool(words)
+        assert ("mesh links are NOT encrypted" in host.sh("weave status")) is bool(words)
+        assert host.sh("cat /var/lib/weave/launch/*") == kept
+
+
+@pytest.mark.nightly
 def test_service_that_cannot_start_is_named():
     with hosts("t-nostart", 1) as (host,):
         host.boot()
