@@ -16,6 +16,7 @@ from pathlib import Path
 from bench import (
     admitted_pods,
     attach,
+    clashes,
     egress,
     fast_path,
     flannel,
@@ -163,6 +164,7 @@ def main() -> int:
     parser.add_argument("--multicast", action="store_true", help="only multicast")
     parser.add_argument("--egress", action="store_true", help="only egress addresses")
     parser.add_argument("--lookups", action="store_true", help="only domain names in policies")
+    parser.add_argument("--clashes", action="store_true", help="only simultaneous DNS queries")
     parser.add_argument("--record", action="store_true", help="only the record of connections")
     parser.add_argument("--names", action="store_true", help="only DNS on plain hosts")
     parser.add_argument("--full-node", action="store_true", help="only a node with 1,000 pods")
@@ -205,6 +207,7 @@ def alone(arguments: argparse.Namespace) -> int:
             ("multicast", multicast),
             ("egress", egress),
             ("lookups", lookups),
+            ("clashes", clashes),
             ("record", record),
             ("names", names),
             ("full_node", full_node),

@@ -154,3 +154,24 @@ def test_node_port_reaches_a_network_of_the_host_inside_the_pod_cidr(whole, a, h
         forward_port(a, inside)
 
         assert seen_source(whole.nodes[1].netns, whole.outsider, f"{hosts}1") == f"{hosts}1"
+
+
+@pytest.mark.parametrize("has_policies", [False, True])
+def test_pods_meet_at_the_addresses_of_their_nodes_only_without_policies(a, b, has_policies):
+    """Each packet would count as an answer, so no ingress policy would apply."""
+    port = 7100 + has_policies
+    a.options(has_policies=has_policies)
+    try:
+        with (
+            packets.udp_socket(a.pods[0].netns, port) as protected,
+            packets.udp_socket(b.pods[0].netns, port) as other,
+        ):
+            # Else conntrack there would take the port for this packet.
+            b.foreign("table inet early { chain c { type filter hook input priority 0; }; }")
+            b.foreign(f"add rule inet early c udp dport {port} drop")
+            protected.sendto(b"open", (b.underlay, port))
+            other.sendto(b"enter", (a.underlay, port))
+
+            assert bool(packets.received(protected)) is not has_policies
+    finally:
+        a.options(has_policies=False)

@@ -9,6 +9,7 @@ import socket
 
 import pytest
 
+from tests.kernel import packets
 from tests.kernel.namespaces import join, netns
 from tests.lab.egress import egress_lab
 from tests.lab.egress.egress_lab import (
@@ -70,6 +71,21 @@ def test_other_pod_has_the_address_of_its_node(lab, capture, node):
     layout = lab.node(node).layout
 
     assert both(lab.node(node).add_pod("other")) == (layout.address, layout.address6)
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+def test_pod_keeps_its_source_port(lab, node):
+    pod = lab.node(node).add_pod("pay-stun")
+
+    for server, address in zip(SERVER, FIRST, strict=True):
+        with (
+            egress_lab.socket_in(pod, server, socket.SOCK_DGRAM) as near,
+            packets.udp_socket(underlay(lab), 3478, near.family) as far,
+        ):
+            far.settimeout(5)
+            near.sendto(b"?", (server, 3478))
+
+            assert far.recvfrom(1)[1][:2] == (address, near.getsockname()[1])
 
 
 def test_node_port_of_a_selected_pod_works_at_its_gateway(lab):

@@ -212,7 +212,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *subnets.chains(options.subnets),
         *other_networks.chains(options),
         *(chain for own in of_features.values() for chain in own),
-        *source_ports.chains(options.forwards),
+        *source_ports.chains(options),
         _last_nat(options, added),
         *(_marking(encryption) if options.mark_forwarded else ()),
     ]

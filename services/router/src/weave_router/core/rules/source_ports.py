@@ -7,11 +7,12 @@ that the node itself serves is replaced by a random one: a pod could else pose a
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
-from weave_model.host_ports import Forward
-from weave_router.core.rules.chain import Chain
+from weave_router.core.rules.chain import Chain, when
 from weave_router.core.rules.closed_ports import ALL_PORTS
+from weave_router.core.rules.expressions import HEADER
+from weave_router.core.rules.options import RulesetOptions
 
 # By protocol: the sets with the ports of the node's sockets, and with host ports. The feature
 # `taken_ports` fills them. Their flag keeps them out of the plan.
@@ -26,15 +27,20 @@ _NOT_FREE = (
 )
 
 
-def chains(forwards: Iterable[Forward]) -> list[Chain]:
-    """The chain that `MASQUERADE` leads to. A pod keeps the number of its own host port."""
+def chains(options: RulesetOptions) -> list[Chain]:
+    """The chain that `MASQUERADE` leads to. A pod keeps the number of its own host port.
+
+    Two isolated pods could talk by both sending to the other one's node, if they knew the ports.
+    """
+    to_peers = (f"{ip} daddr @peers{f} masquerade fully-random" for f, ip in HEADER.items())
     own = {
         f"{'ip6' if ':' in each.address else 'ip'} saddr {each.address} udp sport {each.host_port}"
-        for each in forwards
+        for each in options.forwards
         if each.protocol == "udp"
     }
     kept = (f"{match} masquerade" for match in sorted(own))
-    return [Chain("masquerading", [*kept, *translations("masquerade")])]
+    rules = [*when(options.has_policies, *to_peers), *kept, *translations("masquerade")]
+    return [Chain("masquerading", rules)]
 
 
 def translations(action: str, match: str = "") -> Iterator[str]:
