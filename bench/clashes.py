@@ -111,7 +111,9 @@ def _ask(line: socket.socket, side: int, steps: mmap.mmap) -> None:
 
 
 def _is_answered(line: socket.socket) -> bool:
-    while select.select([line], [], [], 0.1)[0]:
+    waiting = select.poll()
+    waiting.register(line, select.POLLIN)
+    while waiting.poll(100):
         # The other side may have taken the answer from a shared socket.
         with contextlib.suppress(BlockingIOError):
             return bool(os.read(line.fileno(), 64))

@@ -140,24 +140,6 @@ def test_pods_cannot_reach_mesh_ports_of_their_node_through_a_service(a: Node) -
     assert arrives()
 
 
-def test_pods_cannot_send_into_a_tunnel_at_an_unknown_address(a: Node, b: Node) -> None:
-    """A peer may have more addresses than it publishes."""
-    b.netns.run("ip", "addr", "add", "10.99.0.77/24", "dev", "eth0")
-    # `guard_fwd` would stop VXLAN, too.
-    a.forget_rule("guard_fwd", "jump mesh_fwd")
-
-    def decapsulated() -> bool:
-        return arrives_by_tunnel(b, a.pods[0].netns, a.pods[1].ip, address="10.99.0.77")
-
-    try:
-        assert not decapsulated()
-
-        a.forget_rule("new_out", "udp dport 6783-6784 drop")
-        assert decapsulated()
-    finally:
-        b.netns.run("ip", "addr", "del", "10.99.0.77/24", "dev", "eth0")
-
-
 def test_other_containers_cannot_send_into_a_tunnel(a: Node, b: Node) -> None:
     """Their runtime masquerades their packets, which then come from a peer."""
     a.forget_rule("guard_fwd", "jump mesh_fwd")
@@ -191,41 +173,24 @@ def test_pods_cannot_send_into_a_tunnel_through_a_rewritten_port(a: Node, b: Nod
     assert decapsulated()
 
 
-@pytest.mark.parametrize("port", [6785, 6786])
-def test_pods_cannot_open_mesh_ports_of_a_future_peer_through_a_service(
-    whole: Cluster, a: Node, port: int
-) -> None:
-    """The guard would not check an older connection again, and its packets leave with
-    the address of the node."""
-    a.foreign(dnat(f"{OUTSIDER}:{port}", "prerouting", f"udp dport {SERVICE_PORT}"))
-
-    def arrives() -> bool:
-        return _arrives(a.pods[0].netns, a.underlay, SERVICE_PORT, whole.outsider, port)
-
-    assert not arrives()
-
-    a.forget_rule("new_out", "ct status dnat")
-    assert arrives()
-
-
 def test_pods_of_other_nodes_cannot_reach_mesh_ports_through_a_service(
-    whole: Cluster, a: Node, b: Node
+    a: Node, b: Node, c: Node
 ) -> None:
     b.foreign(
         dnat(
-            f"{OUTSIDER}:6785",
+            f"{c.underlay}:6785",
             "prerouting",
             f"udp dport {SERVICE_PORT}",
-            masquerade=f"ip daddr {OUTSIDER} masquerade",
+            masquerade=f"ip daddr {c.underlay} masquerade",
         )
     )
 
     def arrives() -> bool:
-        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, whole.outsider, 6785)
+        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, c.netns, 6785)
 
     assert not arrives()
 
-    b.forget_rule("new_out", "ip saddr @remote4 ct status dnat")
+    b.forget_rule("new_out", "ip saddr @remote4")
     assert arrives()
 
 

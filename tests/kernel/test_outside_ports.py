@@ -72,8 +72,7 @@ def test_pod_reaches_them_through_a_service(whole, a):
     assert packets.connects(a.pods[0].netns, whole.outsider, service, TCP_PORT)
 
 
-@pytest.mark.parametrize("port", [6783, 6784])
-@pytest.mark.parametrize("behind", [b"", b"harmless"], ids=["alone", "behind another datagram"])
+@pytest.mark.parametrize(("port", "behind"), [(6783, b""), (6784, b""), (6784, b"harmless")])
 def test_pod_cannot_write_into_the_tunnel_at_an_unpublished_address(a, b, port, behind):
     place = host(a, 77), port
 

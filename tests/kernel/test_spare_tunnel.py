@@ -117,12 +117,10 @@ def test_only_a_peer_of_this_release_enters_the_tunnel(shared: Cluster, nodes: l
 def test_pods_cannot_enter_at_an_unknown_address_of_a_peer(nodes: list[Node]) -> None:
     a, b = nodes
     b.netns.run("ip", "addr", "replace", "10.99.0.77/24", "dev", "eth0")
-    # `guard_fwd` would stop VXLAN, too.
-    a.forget_rule("guard_fwd", "jump mesh_fwd")
     for address in (b.underlay, "10.99.0.77", b.overlay):
         assert not enters(b, a.pods[0].netns, a.pods[1].ip, address)
 
-    a.forget_rule("new_out", "udp dport 6783-6784 drop")
+    b.forget_rule("mesh_in", "drop")
     assert enters(b, a.pods[0].netns, a.pods[1].ip, "10.99.0.77")
 
 
