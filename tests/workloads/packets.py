@@ -18,6 +18,7 @@ _OUR_UDP_PORTS = range(6783, 6787)
 _UDP_NO_CHECK6_RX, _UDP_SEGMENT = 102, 103
 _TCP_FASTOPEN_CONNECT, _TCPI_OPT_SYN_DATA = 30, 32
 _SOL_MPTCP, _MPTCP_INFO = 284, 1
+_IPV6_MTU = 24
 _FIN_ACK = 0x11
 
 
@@ -315,6 +316,9 @@ def stray_fin(scene):
 def _serve(client, pod, address, port=0):
     talk(*connect(client, pod, address, port=port))
     near, far = client.socket(), pod.socket(port=port)
+    if client.family == socket.AF_INET6:
+        # As DNS servers do. Otherwise the first datagram only finds the MTU of the pod.
+        near.setsockopt(socket.IPPROTO_IPV6, _IPV6_MTU, 1280)
     for size in (100, 4000):
         ask(near, far, address, size)
 

@@ -97,7 +97,7 @@ def tftp(scene):
     _helper(scene, "tftp", "udp", 69)
     server = f"in.tftpd -L -p -u root -a {scene.outside.host}:69 -s {scene.folder}"
     scene.outside.start(server, port=69)
-    scene.pod.run(f"{_CURL} --tftp-blksize 4096 -o copy tftp://{scene.outside.host}/file")
+    scene.pod.run(f"{_CURL} --tftp-blksize 1200 -o copy tftp://{scene.outside.host}/file")
     assert (scene.folder / "copy").read_bytes() == content
 
 
@@ -228,12 +228,13 @@ def idle_pool(scene, name):
     server.start(f"redis-server {options}", port=6379)
     pooled = scene.pod.socket(socket.SOCK_STREAM)
     pooled.connect((address, 6379))
+    connection = f"state established src {server.host}:6379"
     for _ in range(2):
-        # A delayed ACK would make a new entry.
         pooled.sendall(b"PING\r\n")
         assert pooled.recv(100) == b"+PONG\r\n"
+        # A delayed ACK would make a new entry.
         pooled.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
-        server.wait_for("sh -c 'ss -Hnti sport = 6379 | grep -q unacked || echo idle'")
+        server.wait_for(f"sh -c 'ss -Hnti {connection} | grep -q unacked || echo idle'")
         scene.forget(scene.pod)
 
 
