@@ -8,10 +8,10 @@ from tests.lab.egress.egress_lab import status
 from tests.lab.fast_path.test_fast_path import ON as FAST_PATH
 from tests.lab.faults.scene import launch_npc
 from tests.lab.kubernetes import Cluster
-from tests.lab.spaces import connected, exchange
 from tests.waiting import wait_until
 from weave_lab import LabSpec
 from weave_lab.command import SLOWNESS
+from weave_lab.traffic import transfer
 
 POD_CIDRS = {4: "10.32.0.0/12", 6: "fd00:32::/48"}
 # What the chart sets by default, as far as it concerns packets.
@@ -99,8 +99,8 @@ class FastPath(Weave):
 
     def wait_until_in_use(self, one, other):
         def is_taken():
-            with connected(one, other, other.address, 7, 7) as ends:
-                exchange(*ends)
+            transfer(one, other, 16 << 20)
+            transfer(other, one, 16 << 20)
             return all(status(pod.node).fast_path.sent for pod in (one, other))
 
         wait_until(is_taken, 60 * SLOWNESS, state=lambda: status(one.node).fast_path)

@@ -13,7 +13,7 @@ from tests.workloads.workloads import arriving, connect, talk, target, workload
 
 _CURL = f"curl --silent --show-error --fail --globoff --noproxy * --connect-timeout {PATIENCE_S}"
 # These are 60,000 fragments a second, if the machine is fast enough.
-_FAST_UDP = "--udp --bitrate 700M --time 1"
+_FAST_UDP = "--udp --bitrate 700M"
 _SYN = "tcp dport 80 tcp flags & (syn | ack) == syn"
 
 
@@ -245,7 +245,7 @@ def _datagrams(scene, client, name, size):
     server, address = target(scene, name)
     server.start(f"iperf3 --server --bind {server.address}", port=5201)
     with arriving(client, server, "udp dport 5201", share=0.95):
-        client.run(f"iperf3 --client {address} --length {size} {_FAST_UDP}")
+        client.run(f"iperf3 --client {address} --length {size} --bytes 80M {_FAST_UDP}")
 
 
 @workload("outside", "far", "service")
@@ -263,7 +263,7 @@ def datagrams_from_outside(scene):
     pod = scene.new_pod()
     scene.outside.start(f"iperf3 --server --bind {scene.outside.address}", port=5201)
     with arriving(scene.outside, pod, "udp sport 5201", share=0.95):
-        pod.run(f"iperf3 --client {scene.outside.address} --reverse --length 8000 {_FAST_UDP}")
+        pod.run(f"iperf3 --client {scene.outside.address} -R --length 8000 --time 1 {_FAST_UDP}")
 
 
 @workload("outside", "service")
@@ -303,14 +303,11 @@ def traceroute(scene, method):
 def ping(scene, name):
     """The first large packets may only find the MTU of the path."""
     address = getattr(scene, name).address
-    for options in (
-        "-s 56",
-        "-s 1472",
-        "-s 9000",
-        "-s 65000",
-        *scene.pick(["-R", "-T tsonly"], []),
-    ):
-        scene.pod.run(f"ping -n -q -c 2 -i 0.02 -w {PATIENCE_S} {options} {address}")
+    sizes = [f"-s {size}" for size in (56, 1472, 9000, 65000)]
+    for options in sizes + scene.pick(["-R", "-T tsonly"], []):
+        command = f"ping -n -q -c 2 -i 0.02 -w {PATIENCE_S} {options} {address}"
+        # ping ends at the first ICMP error.
+        scene.pod.wait_for(f"sh -c '{command} >/dev/null && echo answered'")
 
 
 @workload(depends_on_host=True)
