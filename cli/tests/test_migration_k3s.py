@@ -66,7 +66,6 @@ def test_check_gives_the_values_for_a_default_k3s(migration):
     assert yaml.safe_load(text) == {
         "migration": {"from": "10.42.0.0/16", "k3s": True},
         "ipam": {"ranges": ["10.40.0.0/16"]},
-        "cni": {"bandwidth": True},
         "mtu": 0,
         "encryption": "off",
     }

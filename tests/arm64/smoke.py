@@ -24,7 +24,7 @@ def main():
     assert platform.machine() == "aarch64"
     for library in ("sleeve.so", "copier.so"):
         ctypes.CDLL(str(OWN / library))
-    for plugin in ("portmap", "bandwidth", "loopback"):
+    for plugin in ("portmap", "loopback"):
         subprocess.run([OWN / "plugins" / plugin], check=True, capture_output=True)
 
     with cluster_with_npc("arm64", 2, VARIABLES) as cluster:

@@ -88,6 +88,7 @@ CNI_SHIM = Service(
     0,
     CNI_ID,
     (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID),
+    ("net_admin",),
 )
 
 # Needs a Kubernetes API server, so `all` does not include it.

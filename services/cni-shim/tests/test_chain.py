@@ -42,9 +42,10 @@ async def test_chain_offers_versions_that_all_plugins_support(
     tmp_path: Path, offers: list[Sequence[str]]
 ) -> None:
     put(tmp_path / "portmap", speaking("0.1.0", "0.4.0", "1.0.0"))
-    put(tmp_path / "bandwidth", speaking("0.3.0", "0.4.0", "1.0.0", "1.1.0"))
+    put(tmp_path / "tuning", speaking("0.3.0", "0.4.0", "1.0.0", "1.1.0"))
 
-    reason = await Chain(("portmap", "bandwidth"), tmp_path, offers.append).why_not_ready()
+    chain = Chain(("portmap",), tmp_path, offers.append, others=lambda: ["tuning"])
+    reason = await chain.why_not_ready()
 
     assert reason == ""
     assert offers == [["0.4.0", "1.0.0"]]
@@ -72,17 +73,17 @@ async def test_chain_adds_portmap_while_the_host_has_a_working_one(
 ) -> None:
     iptables = [True]
     chain = Chain((AUTO,), tmp_path, offers.append, lambda: bool(iptables))
-    assert (await chain.why_not_ready(), chain.names) == ("", ())
+    assert (await chain.why_not_ready(), chain.names) == ("", ("bandwidth",))
 
     put(tmp_path / "portmap", speaking("0.4.0", "1.0.0"))
-    assert (await chain.why_not_ready(), chain.names) == ("", ("portmap",))
+    assert (await chain.why_not_ready(), chain.names) == ("", ("portmap", "bandwidth"))
     put(tmp_path / "portmap", "no JSON")
-    assert (await chain.why_not_ready(), chain.names) == ("", ())
+    assert (await chain.why_not_ready(), chain.names) == ("", ("bandwidth",))
     assert offers == [["0.4.0", "1.0.0"], ["0.4.0", "1.0.0", "1.1.0"]]
 
     put(tmp_path / "portmap", speaking("0.4.0", "1.0.0"))
     iptables.clear()
-    assert (await chain.why_not_ready(), chain.names) == ("", ())
+    assert (await chain.why_not_ready(), chain.names) == ("", ("bandwidth",))
 
 
 async def test_chain_is_not_ready_while_a_plugin_is_missing(
@@ -191,7 +192,7 @@ async def test_chain_takes_the_portmap_of_the_host_only_where_pods_have_it(
 
     assert await chain.why_not_ready() == ""
 
-    assert chain.types == {"portmap": portmap, "bandwidth": "bandwidth"}
+    assert chain.types == {"portmap": portmap}
 
 
 async def test_chain_keeps_the_portmap_of_the_host_when_the_conflist_is_deleted(

@@ -133,8 +133,7 @@ async def test_process_serves_without_other_services_and_reports_them(daemon: Da
 @pytest.mark.slow
 async def test_conflist_survives_the_services_and_the_process(daemon: Daemon) -> None:
     (daemon.folder / "bin").mkdir()
-    for plugin in ("portmap", "bandwidth"):
-        (daemon.folder / "bin" / plugin).symlink_to(f"/usr/lib/cni/{plugin}")
+    (daemon.folder / "bin/portmap").symlink_to("/usr/lib/cni/portmap")
     await daemon.start("--chain", "portmap,bandwidth", "--mtu", "1400")
     async with services(daemon.folder):
         await eventually(daemon.conflist.exists)
@@ -145,7 +144,7 @@ async def test_conflist_survives_the_services_and_the_process(daemon: Daemon) ->
     assert status == 0
     assert not daemon.exec_socket.exists()
     plugins = json.loads(daemon.conflist.read_text())["plugins"]
-    assert [plugin["type"] for plugin in plugins] == ["weave-net", "portmap", "bandwidth"]
+    assert [plugin["type"] for plugin in plugins] == ["weave-net", "portmap"]
     assert plugins[0]["mtu"] == 1400
 
 

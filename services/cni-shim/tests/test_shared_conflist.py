@@ -67,7 +67,7 @@ def test_own_entries_follow_the_options_between_those_of_others(path):
     path.chmod(0o600)
 
     publish(path, "portmap", "bandwidth", mtu=1300, types={"portmap": "weave-portmap"})
-    assert types(path) == ["weave-net", "tuning", "weave-portmap", "bandwidth", "mesh-cni"]
+    assert types(path) == ["weave-net", "tuning", "weave-portmap", "mesh-cni"]
     assert plugins(path)[0]["mtu"] == 1300
 
     publish(path)
@@ -95,6 +95,18 @@ def test_reference_plugin_that_an_operator_added_stays_and_never_runs_twice(path
     for chain in ((), ("bandwidth",), ()):
         publish(path, *chain)
         assert plugins(path)[1:] == [limited]
+        assert not plugins(path)[0]["capabilities"].get("bandwidth")
+
+
+def test_own_entry_takes_over_from_the_bandwidth_plugin_that_0_4_0_chained(path):
+    body = json.loads(render(mtu=0, chain=()))
+    body["plugins"].append(BANDWIDTH | {"type": "weave-bandwidth"})
+    path.write_text(json.dumps(body | {"weaveNetChain": ["bandwidth"]}))
+
+    publish(path, "bandwidth")
+
+    assert [each["capabilities"]["bandwidth"] for each in plugins(path)] == [True]
+    assert types(path) == ["weave-net"]
 
 
 def test_reference_plugins_in_the_file_of_a_former_release_follow_the_options(path):

@@ -27,8 +27,6 @@ def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]
         values |= {"name": NAME, "port": PORT}
     if old.kind == K3S:
         values["migration"] = {"from": joined(old.ranges), "k3s": True}
-        # The conflist of k3s chains this plugin.
-        values["cni"] = {"bandwidth": True}
     values |= {"mtu": new_mtu(old), "encryption": "on" if _encrypts(old) else "off"}
     if old.encrypts and old.trusted_subnets:
         values["trustedSubnets"] = list(map(str, old.trusted_subnets))

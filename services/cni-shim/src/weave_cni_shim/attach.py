@@ -19,8 +19,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
+from weave_cni_shim import shaping
 from weave_cni_shim.addresses import AddressSource
 from weave_cni_shim.backends import Npc, Router
+from weave_cni_shim.core.bandwidth import Limits
 from weave_cni_shim.core.frame import Request
 from weave_cni_shim.core.port import Allocated, LiveAttachment, Port, PreparedPort
 from weave_cni_shim.core.result import Attached
@@ -59,6 +61,7 @@ class AttachRequest:
     mtu: int = 0
     mac: bytes = b""
     host_ports: tuple[HostPort, ...] = ()
+    limits: Limits = field(default_factory=Limits)
 
 
 class Attacher:
@@ -157,6 +160,9 @@ class Attacher:
             is_open = prepared.is_open
         if len(prepared.gateways) != len(port.addresses):
             raise DomainError(f"interface: {len(prepared.gateways)} gateways from the router")
+        if wanted.limits:
+            limiting = shaping.limit(key, prepared.host_interface, prepared.mtu, wanted.limits)
+            await _step("bandwidth", limiting)
         if not is_open:
             await self._open(port)
         return Attached(
@@ -258,6 +264,7 @@ class Attacher:
         self, key: AttachmentKey, netns: str, source: AddressSource, generation: int = 0
     ) -> None:
         await _step("interface", self._router.detach(key, netns))
+        await shaping.release(key)
         await _step("policy", self._npc.retire(key))
         await _step("address", source.give_back(key, generation))
 

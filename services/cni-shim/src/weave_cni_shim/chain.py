@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from weave_cni_shim import old_network
-from weave_cni_shim.core.conflist import OFFERED
+from weave_cni_shim.core.conflist import BANDWIDTH, OFFERED, PORTMAP
 from weave_cni_shim.executable import call
 from weave_cni_shim.install import install_plugin
 from weave_model.errors import NotReady
@@ -27,9 +27,8 @@ from weave_runtime.filesystem.host_files import PLUGIN_COPIES, our_conflists
 # An executable that only prints its versions takes milliseconds.
 _VERSION_S = 5.0
 _REQUEST = json.dumps({"cniVersion": OFFERED[-1]}).encode()
-# Used instead of names: the plugin that the host has, or none.
+# Used instead of names: all that the host can do, or nothing.
 AUTO, NONE = "auto", "none"
-_PORTMAP = "portmap"
 _PATH = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin"
 # containerd calls it for each pod, although no conflist names it.
 _LOOPBACK = "loopback"
@@ -53,9 +52,9 @@ def _has_iptables() -> bool:
 class Chain:
     """Finds the executables in `bin_dir`. Calls `offer` whenever the shared versions change.
 
-    An executable is called once, and again after it was replaced. AUTO stands for portmap if the
-    host has a working one and iptables. Without iptables its DEL would fail for each pod. Published
-    ports then work without any configuration.
+    An executable is called once, and again after it was replaced. AUTO stands for bandwidth, and for
+    portmap if the host has a working one and iptables. Without iptables its DEL would fail for each
+    pod. Published ports then work without any configuration.
 
     `bundled`: a folder with plugins for hosts that lack them. A link that leads out of the
     container counts as a missing plugin. The files of the host stay as they are.
@@ -83,8 +82,10 @@ class Chain:
         self._others = others
         self._of_others: dict[str, _Plugin] = {}
         self._wanted = names
-        # The plugins in the current chain.
-        self.names: tuple[str, ...] = ()
+        # Our own entry does this work, so it needs no executable.
+        self._own = (BANDWIDTH,) if {AUTO, BANDWIDTH}.intersection(names) else ()
+        # The plugins whose work the current conflist has.
+        self.names: tuple[str, ...] = self._own
         self._bin_dir = bin_dir
         self._offer = offer
         self._has_iptables = has_iptables
@@ -101,8 +102,9 @@ class Chain:
         """The reason why the chain would fail an ADD. Empty: it would not.
         May also raise NotReady."""
         self._provide_loopback()
-        self.names = await self._chosen()
-        self._known = {name: self._known[name] for name in self.names}
+        chosen = await self._chosen()
+        self.names = (*chosen, *self._own)
+        self._known = {name: self._known[name] for name in chosen}
         self._of_others = {name: await self._other(name) for name in self._others()}
         plugins = self._known | self._of_others
         shared = [
@@ -137,14 +139,14 @@ class Chain:
             install_plugin(self._bundled / _LOOPBACK, target)
 
     async def _chosen(self) -> tuple[str, ...]:
-        names = [name for name in self._wanted if name not in (AUTO, NONE)]
-        for name in names:
-            await self._find(name)
-        if AUTO in self._wanted and _PORTMAP not in names and self._has_iptables():
+        if PORTMAP in self._wanted:
+            await self._find(PORTMAP)
+            return (PORTMAP,)
+        if AUTO in self._wanted and self._has_iptables():
             with contextlib.suppress(NotReady):
-                await self._find(_PORTMAP)
-                names.insert(0, _PORTMAP)
-        return tuple(names)
+                await self._find(PORTMAP)
+                return (PORTMAP,)
+        return ()
 
     async def _find(self, name: str) -> None:
         if self._bundled is None:
@@ -152,7 +154,7 @@ class Chain:
             return
         copy = self._bin_dir / PLUGIN_COPIES[name]
         # A node keeps its copy, so that the same plugin removes the rules that it has made.
-        if not (copy.exists() or (name == _PORTMAP and self._avoids_portmap_of_host)):
+        if not (copy.exists() or self._avoids_portmap_of_host):
             with contextlib.suppress(NotReady):
                 await self._ask_if_new(name, self._bin_dir / name)
                 if self._known[name].versions.intersection(OFFERED):
@@ -175,7 +177,7 @@ def _pods_have_portmap(conf_dir: Path) -> bool:
     """After a migration, our conflist also gets the DELs of the old network's pods."""
     ours = map(old_network.read, our_conflists(conf_dir))
     old = old_network.old_configuration(conf_dir)
-    return any(each and _PORTMAP in each.types for each in (*ours, old))
+    return any(each and PORTMAP in each.types for each in (*ours, old))
 
 
 def _identity(path: Path) -> tuple[int, int, int]:

@@ -114,7 +114,8 @@ class Config(CommonOptions):
         parse=parse_chained,
         chart="cni.hostPort and cni.bandwidth",
         harmless=True,
-        help="reference plugins after weave-net in the conflist; auto: portmap, if the host has it",
+        help="portmap gives pods host ports, and bandwidth gives them limits; "
+        "auto: bandwidth, and portmap if the host has it",
     )
     mtu: int = option(
         0,

@@ -71,6 +71,7 @@ class Lifecycle:
             mtu=options.mtu or self._mtu,
             mac=options.mac,
             host_ports=options.host_ports,
+            limits=options.limits,
         )
         for wrong, right in options.misspelt.items():
             log.warning(

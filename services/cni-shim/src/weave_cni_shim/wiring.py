@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 from weave.cni.v1.cni_pb2_grpc import add_CniServicer_to_server
-from weave_cni_shim import health, kubelet, planned_restart
+from weave_cni_shim import health, kubelet, planned_restart, shaping
 from weave_cni_shim.address_adds import AddressAdds
 from weave_cni_shim.attach import Attacher
 from weave_cni_shim.backends import NoNpc, Npc
@@ -75,7 +76,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         others=conflist.other_plugins,
         conf_dir=config.conf_dir,
     )
+    conflist.rewrite(render(mtu=config.mtu, chain=chain.names))
+    await asyncio.to_thread(shaping.remove_unused)
     async with AsyncExitStack() as stack:
+        # An uninstall or a reset removes the ports of pods without a DEL.
+        stack.callback(shaping.remove_unused)
         needed: dict[str, grpc.aio.Channel] = {}
 
         async def reach(name: str, service: str) -> grpc.aio.Channel:

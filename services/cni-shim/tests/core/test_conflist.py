@@ -24,9 +24,7 @@ def test_s17_conflist_has_versions_for_old_and_new_runtimes() -> None:
 def test_conflist_has_our_plugin_first() -> None:
     conflist = rendered(chain=CHAINABLE)
 
-    assert [plugin["type"] for plugin in conflist["plugins"]] == [
-        *("weave-net", "portmap", "bandwidth")
-    ]
+    assert [plugin["type"] for plugin in conflist["plugins"]] == ["weave-net", "portmap"]
     assert conflist["name"] == "weave"
 
 
@@ -36,9 +34,8 @@ def test_s53_plugins_declare_their_capabilities() -> None:
     }
 
     assert declared == {
-        "weave-net": {"ips": True, "mac": True, "portMappings": True},
+        "weave-net": {"ips": True, "mac": True, "portMappings": True, "bandwidth": True},
         "portmap": {"portMappings": True},
-        "bandwidth": {"bandwidth": True},
     }
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from weave_cni_shim.core.bandwidth import Limits, parse_limits
 from weave_cni_shim.core.config import (
     OWN_IPAM,
     NetworkConfig,
@@ -13,7 +14,7 @@ from weave_cni_shim.core.config import (
     read_mapping,
     read_text,
 )
-from weave_cni_shim.core.conflist import KEEPS_HOST_PORTS
+from weave_cni_shim.core.conflist import BANDWIDTH, KEEPS_HOST_PORTS
 from weave_cni_shim.core.failure import CniError, Code
 from weave_model.attachment import Route, Workload
 from weave_model.host_ports import HostPort
@@ -58,6 +59,7 @@ class AddOptions:
     host_ports: tuple[HostPort, ...] = ()
     # Ports of the host that no plugin of the chain forwards to the pod.
     lost_ports: tuple[int, ...] = ()
+    limits: Limits = field(default_factory=Limits)
     # Fields in the wrong case, and their right names. Plugins in Go would read them.
     misspelt: Mapping[str, str] = field(default_factory=dict)
 
@@ -89,6 +91,7 @@ def parse_add_options(config: NetworkConfig, cni_args: str, *, is_ipam: bool) ->
         dns=read_mapping(config.raw, "dns"),
         host_ports=tuple(map(_host_port, mappings)) if keeps else (),
         lost_ports=() if keeps else tuple(each["hostport"] for each in mappings),
+        limits=Limits() if is_ipam else _limits(config.raw),
         misspelt={
             key: name for key in config.raw if (name := _FIELDS.get(key.lower(), key)) != key
         },
@@ -178,6 +181,10 @@ def _requested(raw: Mapping[str, Any], arguments: Mapping[str, str]) -> tuple[Pr
         return tuple(_host(word) for word in words)
     except ValueError as error:
         raise CniError(Code.INVALID_ENVIRONMENT, f"CNI_ARGS: IP: {error}") from error
+
+
+def _limits(raw: Mapping[str, Any]) -> Limits:
+    return parse_limits(read_mapping(read_mapping(raw, "runtimeConfig"), BANDWIDTH))
 
 
 def _port_mappings(raw: Mapping[str, Any]) -> list[dict[str, Any]]:

@@ -13,12 +13,10 @@ from weave_model.footprint import FOOTPRINT
 _PREFERRED = "1.0.0"
 OFFERED = ("0.4.0", "1.0.0", "1.1.0")
 
-# The entries that chain the reference plugins after ours.
-_CHAINED: dict[str, dict[str, object]] = {
-    "portmap": {"type": "portmap", "capabilities": {"portMappings": True}, "snat": True},
-    "bandwidth": {"type": "bandwidth", "capabilities": {"bandwidth": True}},
-}
-CHAINABLE = tuple(_CHAINED)
+# The reference plugins whose work a conflist can have. Our own entry does that of `bandwidth`,
+# because a chained plugin would cost each pod the start of a program.
+PORTMAP, BANDWIDTH = CHAINABLE = ("portmap", "bandwidth")
+_PORTMAP_ENTRY = {"type": PORTMAP, "capabilities": {"portMappings": True}, "snat": True}
 # The key that lists our reference plugins. It tells them from those that an operator has added.
 WRITTEN_BY_US = "weaveNetChain"
 # In our own entry: portmap follows with our settings, so the router may stand in for its rules.
@@ -40,16 +38,19 @@ def render(
     # Runtimes pass only what a plugin declares. Without portmap, a host port causes a warning.
     capabilities = {"ips": True, "mac": True, "portMappings": True}
     own: dict[str, object] = {"type": FOOTPRINT.executable, "capabilities": capabilities}
-    if "portmap" in chain:
+    if BANDWIDTH in chain:
+        capabilities[BANDWIDTH] = True
+    if PORTMAP in chain:
         own[KEEPS_HOST_PORTS] = True
     if mtu:
         own["mtu"] = mtu
-    chained = [_CHAINED[name] | {"type": (types or {}).get(name, name)} for name in chain]
+    names = [PORTMAP] if PORTMAP in chain else []
+    chained = [_PORTMAP_ENTRY | {"type": (types or {}).get(name, name)} for name in names]
     body = {
         "cniVersion": _PREFERRED if _PREFERRED in versions else versions[-1],
         "cniVersions": list(versions),
         "name": NETWORK,
         "plugins": [own, *chained],
-        WRITTEN_BY_US: list(chain),
+        WRITTEN_BY_US: names,
     }
     return json.dumps(body, indent=2) + "\n"

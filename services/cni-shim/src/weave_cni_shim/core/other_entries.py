@@ -6,7 +6,7 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from weave_cni_shim.core.conflist import CHAINABLE, KEEPS_HOST_PORTS, WRITTEN_BY_US
+from weave_cni_shim.core.conflist import BANDWIDTH, CHAINABLE, KEEPS_HOST_PORTS, WRITTEN_BY_US
 from weave_model.footprint import FOOTPRINT
 
 Body = Mapping[str, Any]
@@ -51,6 +51,8 @@ def with_those_of(present: Body, wanted: Body, *, with_keys: bool) -> dict[str, 
     ours = {_role(entry): entry for entry in wanted["plugins"] if _role(entry) not in taken}
     if "portmap" in taken and KEEPS_HOST_PORTS in ours.get(_MAIN, ()):
         ours[_MAIN] = _without_host_ports(ours[_MAIN])
+    if BANDWIDTH in taken and BANDWIDTH in (declared := _capabilities(ours.get(_MAIN, {}))):
+        ours[_MAIN] = {**ours[_MAIN], "capabilities": {**declared, BANDWIDTH: False}}
     # An entry stays before the next one of ours, so that a last entry remains the last.
     before: dict[str, list[Body]] = {}
     waiting: list[Body] = []
@@ -81,6 +83,11 @@ def _without_host_ports(main: Body) -> Body:
     """The portmap of an operator may have conditions, which the router's rules would lack."""
     entry = {key: value for key, value in main.items() if key != KEEPS_HOST_PORTS}
     return entry | {"capabilities": {**main["capabilities"], "portMappings": False}}
+
+
+def _capabilities(entry: Body) -> Body:
+    declared = entry.get("capabilities")
+    return declared if isinstance(declared, dict) else {}
 
 
 def _role(entry: Body) -> str:
