@@ -14,6 +14,7 @@ from tests.kernel.router_process import RouterProcess
 from tests.kernel.stand_ins import serving
 from tests.waiting import wait_until
 from weave.router.v1.router_pb2 import GetStatusRequest
+from weave_cni_shim import portmap_modules
 from weave_npc.kernel.table import PolicyTable
 from weave_router import kernel_check
 
@@ -57,15 +58,16 @@ def unload(module):
 
 
 @contextlib.contextmanager
-def without(module):
+def without(*modules):
     assert "-cloud-" in os.uname().release
     assert Path("/run/command").exists(), "only scripts/run-on-debian-kernel may lose modules"
     ban = Path("/run/modprobe.d/withheld.conf")
     ban.parent.mkdir(exist_ok=True)
-    ban.write_text(f"install {module} /bin/false\n")
-    unloaded = [module]
+    ban.write_text("".join(f"install {module} /bin/false\n" for module in modules))
+    unloaded = list(modules[:1])
     try:
-        unloaded += unload(module)
+        for module in modules:
+            unloaded += unload(module)
         yield
     finally:
         ban.unlink()
@@ -152,3 +154,15 @@ async def test_router_ends_with_the_cause_without_nftables(module, root, facts):
 
     assert "cannot continue: the kernel lacks CONFIG_NF_TABLES: " in router.log
     assert "Traceback" not in router.log
+
+
+@pytest.mark.parametrize("module", ["nft_compat", "xt_comment", "xt_multiport", "xt_nat"])
+def test_portmap_is_left_out_only_without_a_module_and_without_its_rules(module):
+    with netns("node") as node:
+        assert not node.call(portmap_modules.are_missing)
+        with without(module):
+            assert node.call(portmap_modules.are_missing)
+
+            node.run("nft", "add table ip6 cni_hostport")
+
+            assert not node.call(portmap_modules.are_missing)

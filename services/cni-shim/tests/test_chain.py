@@ -207,3 +207,14 @@ async def test_chain_keeps_the_portmap_of_the_host_when_the_conflist_is_deleted(
     await chain.why_not_ready()
 
     assert chain.types == {"portmap": "portmap"}
+
+
+async def test_portmap_that_cannot_run_limits_no_versions(tmp_path, offers):
+    put(tmp_path / "portmap", speaking("0.4.0"))
+    chain = Chain(("portmap",), tmp_path, offers.append, lacks_modules=lambda: True)
+
+    assert await chain.why_not_ready() == ""
+
+    text = render(mtu=0, chain=chain.names, runs_portmap=chain.runs_portmap)
+    assert [each.get("keepHostPorts") for each in json.loads(text)["plugins"]] == [True]
+    assert offers == [["0.4.0", "1.0.0", "1.1.0"]]

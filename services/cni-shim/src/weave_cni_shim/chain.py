@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 import logging
 import os
@@ -52,9 +53,9 @@ def _has_iptables() -> bool:
 class Chain:
     """Finds the executables in `bin_dir`. Calls `offer` whenever the shared versions change.
 
-    An executable is called once, and again after it was replaced. AUTO stands for bandwidth, and for
-    portmap if the host has a working one and iptables. Without iptables its DEL would fail for each
-    pod. Published ports then work without any configuration.
+    An executable is called once, and again after it was replaced. AUTO stands for bandwidth, and
+    for portmap if the host has a working one and iptables. Without iptables its DEL would fail for
+    each pod. Published ports then work without any configuration.
 
     `bundled`: a folder with plugins for hosts that lack them. A link that leads out of the
     container counts as a missing plugin. The files of the host stay as they are.
@@ -64,6 +65,8 @@ class Chain:
     some take packets for other destinations (GHSA-jv3w-x3r3-g6rm).
 
     `others` gives the plugins that other programs have added to the conflist.
+
+    `lacks_modules` says whether portmap would fail on this kernel. It is asked once.
     """
 
     def __init__(
@@ -76,7 +79,11 @@ class Chain:
         *,
         others: Callable[[], Sequence[str]] = tuple,
         conf_dir: Path | None = None,
+        lacks_modules: Callable[[], bool] = bool,
     ) -> None:
+        self._lacks_modules = functools.cache(lacks_modules)
+        # False: the conflist leaves portmap out, and the router alone serves host ports.
+        self.runs_portmap = True
         # Decided once: the pods stay if a conflist is deleted.
         self._avoids_portmap_of_host = conf_dir is not None and not _pods_have_portmap(conf_dir)
         self._others = others
@@ -103,10 +110,13 @@ class Chain:
         May also raise NotReady."""
         self._provide_loopback()
         chosen = await self._chosen()
+        if chosen and self.runs_portmap and self._lacks_modules():
+            self.runs_portmap = False
+            log.info("the kernel lacks the modules for portmap, so the router serves host ports")
         self.names = (*chosen, *self._own)
         self._known = {name: self._known[name] for name in chosen}
         self._of_others = {name: await self._other(name) for name in self._others()}
-        plugins = self._known | self._of_others
+        plugins = (self._known if self.runs_portmap else {}) | self._of_others
         shared = [
             version
             for version in OFFERED

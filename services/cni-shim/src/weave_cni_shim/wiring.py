@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from weave.cni.v1.cni_pb2_grpc import add_CniServicer_to_server
-from weave_cni_shim import health, kubelet, planned_restart, shaping
+from weave_cni_shim import health, kubelet, planned_restart, portmap_modules, shaping
 from weave_cni_shim.address_adds import AddressAdds
 from weave_cni_shim.attach import Attacher
 from weave_cni_shim.backends import NoNpc, Npc
@@ -70,11 +70,18 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         config.chain,
         config.bin_dir,
         lambda versions: conflist.rewrite(
-            render(mtu=config.mtu, chain=chain.names, versions=versions, types=chain.types)
+            render(
+                mtu=config.mtu,
+                chain=chain.names,
+                versions=versions,
+                types=chain.types,
+                runs_portmap=chain.runs_portmap,
+            )
         ),
         bundled=config.plugin_dir,
         others=conflist.other_plugins,
         conf_dir=config.conf_dir,
+        lacks_modules=portmap_modules.are_missing,
     )
     conflist.rewrite(render(mtu=config.mtu, chain=chain.names))
     await asyncio.to_thread(shaping.remove_unused)

@@ -19,7 +19,7 @@ PORTMAP, BANDWIDTH = CHAINABLE = ("portmap", "bandwidth")
 _PORTMAP_ENTRY = {"type": PORTMAP, "capabilities": {"portMappings": True}, "snat": True}
 # The key that lists our reference plugins. It tells them from those that an operator has added.
 WRITTEN_BY_US = "weaveNetChain"
-# In our own entry: portmap follows with our settings, so the router may stand in for its rules.
+# In our own entry: no portmap of an operator follows, so the router may write rules for host ports.
 KEEPS_HOST_PORTS = "keepHostPorts"
 
 
@@ -29,11 +29,13 @@ def render(
     chain: Sequence[str],
     versions: Sequence[str] = OFFERED,
     types: Mapping[str, str] | None = None,
+    runs_portmap: bool = True,
 ) -> str:
     """The text of the conflist. `mtu` 0: the router decides. `chain` names entries of CHAINABLE.
 
     `versions`: the versions from OFFERED that all plugins of the chain support, oldest first. There
     is at least one. `types`: the executables of the plugins, if they have other names.
+    Without `runs_portmap`, only the router writes the rules of host ports.
     """
     # Runtimes pass only what a plugin declares. Without portmap, a host port causes a warning.
     capabilities = {"ips": True, "mac": True, "portMappings": True}
@@ -44,7 +46,7 @@ def render(
         own[KEEPS_HOST_PORTS] = True
     if mtu:
         own["mtu"] = mtu
-    names = [PORTMAP] if PORTMAP in chain else []
+    names = [PORTMAP] if PORTMAP in chain and runs_portmap else []
     chained = [_PORTMAP_ENTRY | {"type": (types or {}).get(name, name)} for name in names]
     body = {
         "cniVersion": _PREFERRED if _PREFERRED in versions else versions[-1],

@@ -8,6 +8,9 @@ ports into `inet weave`, behind those of portmap. After each resync, `feature` r
 - An attachment of a former release, or from a lost store, gets its ports from portmap's rules.
 - UDP flows that began under other rules, or without the route to their pod, are ended.
 
+On a kernel without the modules of iptables, the conflist has no portmap, and these rules are the
+only ones.
+
 CRI-O writes rules of its own instead of portmap. An attachment gets its ports from those, too, but
 they are never removed.
 """

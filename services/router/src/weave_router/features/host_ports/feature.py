@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from weave_model.attachment import AttachmentKey
 from weave_model.host_ports import Forward, HostPort
-from weave_model.prefix import Prefix
+from weave_model.prefix import Family, Prefix
 from weave_router.core.attach.attachments import Record
 from weave_router.core.changes.diff import Add, LoadRuleset
 from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.core.state import Route
 from weave_router.features.host_ports import crio, portmap
 from weave_router.features.host_ports.core import rules
+from weave_router.kernel import sysctl
 from weave_router.node.feature import Feature
 from weave_router.node.signals import Applied
 from weave_router.router import Router
@@ -38,6 +40,7 @@ class HostPorts(Feature):
         self._node = router.node
         self._tracking = router.kernel.tracking
         self._records = router.records
+        self._proc_sys = router.config.proc_sys
         self._check = Retried("repair the host ports of pods")
         self._wake = asyncio.Event()
         self._planned = frozenset[Forward]()
@@ -77,8 +80,20 @@ class HostPorts(Feature):
             self._wake.clear()
             with self._check.attempt():
                 if not self._node.idle:
+                    self._route_loopback()
                     await self._compare()
                     await self._end_flows()
+
+    def _route_loopback(self) -> None:
+        """A client at 127.0.0.1 needs this on the link of the pod. portmap sets it only if it runs.
+        The chain `guard_in` keeps the pod from the loopback addresses."""
+        for record in self._node.attachments:
+            addresses = (Prefix.parse(each.address) for each in record.attachment.forwards)
+            if any(address.family is Family.IPV4 for address in addresses):
+                path = f"net/ipv4/conf/{record.link}/route_localnet"
+                if sysctl.read(path) == "0":
+                    with contextlib.suppress(FileNotFoundError):
+                        sysctl.write(path, "1", self._proc_sys)
 
     async def _compare(self) -> None:
         node, stale = self._node, []
