@@ -82,6 +82,9 @@ COPY --from=build /copier/build/copier.so /usr/libexec/weave/copier.so
 COPY --from=build /usr/lib/weave /usr/lib/weave
 COPY --from=build /own/lib/python3.11/site-packages /usr/lib/weave/lib/python3.11/site-packages
 COPY --from=build /own/bin/weave /usr/lib/weave/bin/weave
+COPY images/weave_socket_pairs.py /usr/lib/weave/lib/python3.11/site-packages/
+RUN cd /usr/lib/weave/lib/python3.11/site-packages && echo 'import weave_socket_pairs' >weave_socket_pairs.pth \
+ && chmod 0644 weave_socket_pairs.*
 # Read-only root file systems cannot be compiled into: the byte code is made here. It names no times of its sources,
 # because a release sets the times of all files.
 RUN python3 -m compileall -f -q -j 2 --invalidation-mode unchecked-hash /usr/lib/python3 /usr/lib/python3.11 /usr/lib/weave/lib \

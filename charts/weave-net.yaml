@@ -1,7 +1,8 @@
 # Rendered from charts/weave-net by scripts/render-chart.
 # Kubernetes 1.29 has no ValidatingAdmissionPolicy. Without it, root on one node can taint,
-# label and cordon all Nodes (docs/security.md). Only there, first take it out of this file:
-#   sed -i.bak '/^# Source: .*admission.yaml/,/^---/d' weave-net.yaml
+# label and cordon all Nodes (docs/security.md). Nor has it the field appArmorProfile.
+# Only there, first take both out of this file:
+#   sed -i.bak -e '/^# Source: .*admission.yaml/,/^---/d' -e '/^ *appArmorProfile:/,/type:/d' weave-net.yaml
 # Weave Net has objects with the same names, and this file would replace them. If the cluster
 # runs Weave Net, follow docs/migration.md instead.
 # Install or update with:
@@ -295,6 +296,12 @@ spec:
       annotations:
         # This container runs as root, so `kubectl exec ds/weave-net -- weave status` reaches all services.
         kubectl.kubernetes.io/default-container: weave
+        container.apparmor.security.beta.kubernetes.io/gossip: unconfined
+        container.apparmor.security.beta.kubernetes.io/ipam: unconfined
+        container.apparmor.security.beta.kubernetes.io/router: unconfined
+        container.apparmor.security.beta.kubernetes.io/cni-shim: unconfined
+        container.apparmor.security.beta.kubernetes.io/weave: unconfined
+        container.apparmor.security.beta.kubernetes.io/npc: unconfined
     spec:
       hostNetwork: true
       # The DNS of the nodes: that of the cluster needs the pod network, which does not run yet.
@@ -309,6 +316,8 @@ spec:
         - operator: Exists
       # fsGroup lets gossip read its token and the mesh secret. The group file of the image defines the users of each socket.
       securityContext:
+        appArmorProfile:
+          type: Unconfined
         fsGroup: 56780
         seLinuxOptions:
           type: spc_t
@@ -559,7 +568,7 @@ spec:
             - {name: WEAVE_MTU, value: "0"}
             - {name: WEAVE_PREFLIGHT, value: "true"}
             - {name: EXPECT_NPC, value: "true"}
-            - {name: WEAVE_CHAIN, value: "portmap"}
+            - {name: WEAVE_CHAIN, value: "portmap,bandwidth"}
             - {name: WEAVE_LOG_LEVEL, value: info}
             - {name: WEAVE_LOG_FORMAT, value: text}
           # Ready while pods can be added.
@@ -586,11 +595,13 @@ spec:
               cpu: 20m
               memory: 48Mi
           # Root owns the socket of the host executable. DAC_OVERRIDE: the CNI folders may belong to any user.
+          # NET_ADMIN: the bandwidth limits of pods, and the question whether the kernel has the modules for portmap.
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
               add:
               - DAC_OVERRIDE
+              - NET_ADMIN
               drop:
               - ALL
             readOnlyRootFilesystem: true

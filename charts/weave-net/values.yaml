@@ -125,8 +125,8 @@ cni:
   binDir: /opt/cni/bin
   # Supports `hostPort`. A node without the reference plugin `portmap` gets a copy.
   hostPort: true
-  # Supports the bandwidth annotations of pods. A node without the reference plugin `bandwidth` gets a copy.
-  bandwidth: false
+  # Applies the bandwidth annotations of pods. It costs nothing for a pod without them.
+  bandwidth: true
   # Renames other CNI configurations that the runtime would use instead of weave-net. An uninstall restores them.
   exclusive: false
 
@@ -204,7 +204,7 @@ podLabels: {}
 affinity: {}
 # `{type: OnDelete}` updates a node only when you delete its pods. `rollingUpdate.maxUnavailable` overrides `maxUnavailable`.
 updateStrategy: {}
-# Fields that replace those of the security context of these pods. The default has the SELinux type `spc_t`.
+# Fields that replace those of the security context of these pods. The default has the SELinux type `spc_t` and the AppArmor profile `Unconfined`.
 podSecurityContext: {}
 # The same for each container: init, weave, gossip, ipam, router, npc, cni-shim, remote, sleeve.
 securityContext: {}

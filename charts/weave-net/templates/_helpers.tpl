@@ -80,6 +80,9 @@ affinity: {{- toYaml . | nindent 2 }}
 {{/* The argument is a list: the root context, and further defaults. With SELinux, `container_t` may not write to the host. */}}
 {{- define "weave-net.podSecurityContext" -}}
 {{- $context := merge (dict "seccompProfile" (dict "type" "RuntimeDefault") "seLinuxOptions" (dict "type" "spc_t")) (index . 1) }}
+{{- if and (include "weave-net.leavesAppArmor" (first .)) (include "weave-net.hasAppArmorField" (first .)) }}
+{{- $_ := set $context "appArmorProfile" (dict "type" "Unconfined") }}
+{{- end }}
 {{- range $key, $value := (index . 0).Values.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end }}
 {{- toYaml $context }}
 {{- end }}
@@ -142,6 +145,14 @@ does not answer. Such a node is often the emptiest, so the scheduler would prefe
 {{- if .key }}
 - {{ toJson . }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The value gatewayPods as the router reads it. */}}
+{{- define "weave-net.gatewayPods" -}}
+{{- $comma := "" }}
+{{- range $pod := .Values.gatewayPods }}
+{{- range $pod.networks }}{{ $comma }}{{ $pod.namespace }}/{{ $pod.name }}={{ . }}{{ $comma = "," }}{{ end }}
 {{- end }}
 {{- end }}
 

@@ -7,3 +7,30 @@
 {{- $hasApi := or ($apis.Has "admissionregistration.k8s.io/v1/ValidatingAdmissionPolicy") (not ($apis.Has "apps/v1/DaemonSet")) }}
 {{- if and $hasApi (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}true{{ end }}
 {{- end }}
+
+{{/*
+Not empty unless the operator has chosen an AppArmor profile. From Linux 6.17, the default profile of older runtimes can
+refuse all Unix sockets, and our services talk over those.
+*/}}
+{{- define "weave-net.leavesAppArmor" -}}
+{{- $given := toJson (pick .Values "podSecurityContext" "securityContext" "podAnnotations") }}
+{{- if not (regexMatch "\"(appArmorProfile\"|container[.]apparmor[.]security[.])" $given) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if pods have the field appArmorProfile. */}}
+{{- define "weave-net.hasAppArmorField" -}}
+{{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
+{{- end }}
+
+{{/*
+The annotations that Kubernetes 1.29 takes instead of that field. A manifest has both, because it may be applied to any
+version. The argument is a list: the root context, and the names of containers.
+*/}}
+{{- define "weave-net.appArmorAnnotations" -}}
+{{- $root := first . }}
+{{- if and (include "weave-net.leavesAppArmor" $root) (not (and (include "weave-net.hasAppArmorField" $root) (include "weave-net.seesCluster" $root))) }}
+{{- range compact (rest .) }}
+container.apparmor.security.beta.kubernetes.io/{{ . }}: unconfined
+{{- end }}
+{{- end }}
+{{- end }}

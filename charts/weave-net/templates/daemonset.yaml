@@ -36,6 +36,12 @@ spec:
         # The upgrade that adds the admission policy drops this. So the agents restart, and get tokens that name their node.
         weave-net.io/account: unlimited
         {{- end }}
+        {{- $npc := .Values.networkPolicy.enabled | ternary "npc" "no-policies" }}
+        {{- $remote := or .Values.api.remote.enabled .Values.web.enabled | ternary "remote" "" }}
+        {{- $redis := and (include "weave-net.redisBeside" .) "redis" }}
+        {{- with include "weave-net.appArmorAnnotations" (list . "gossip" "ipam" "router" "cni-shim" "weave" $npc $remote $redis) }}
+        {{- . | trim | nindent 8 }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -247,12 +253,8 @@ spec:
             {{- include "weave-net.rangeEnv" . | nindent 12 }}
             {{- include "weave-net.options.router" . }}
             - {name: WEAVE_PREFLIGHT, value: "true"}
-            {{- $gateways := list }}
-            {{- range $pod := .Values.gatewayPods }}
-            {{- range $pod.networks }}{{ $gateways = append $gateways (printf "%s/%s=%s" $pod.namespace $pod.name .) }}{{ end }}
-            {{- end }}
-            {{- with $gateways }}
-            - {name: WEAVE_GATEWAY_PODS, value: {{ join "," . | quote }}}
+            {{- with include "weave-net.gatewayPods" . }}
+            - {name: WEAVE_GATEWAY_PODS, value: {{ . | quote }}}
             {{- end }}
             {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
@@ -363,7 +365,8 @@ spec:
           {{- include "weave-net.probes" 6788 | nindent 10 }}
           resources: {{- include "weave-net.resources" (list . "cni-shim") | nindent 12 }}
           # Root owns the socket of the host executable. DAC_OVERRIDE: the CNI folders may belong to any user.
-          securityContext: {{- include "weave-net.securityContext" (list . "cni-shim" 0 "DAC_OVERRIDE") | nindent 12 }}
+          # NET_ADMIN: the bandwidth limits of pods, and the question whether the kernel has the modules for portmap.
+          securityContext: {{- include "weave-net.securityContext" (list . "cni-shim" 0 "DAC_OVERRIDE" "NET_ADMIN") | nindent 12 }}
           volumeMounts:
             {{- include "weave-net.commonMounts" . | nindent 12 }}
             - {name: state, mountPath: /var/lib/weave}

@@ -23,6 +23,9 @@ spec:
   template:
     metadata:
       labels: {{- merge (dict "app" (print .Values.name "-sleeve")) .Values.podLabels | toYaml | nindent 8 }}
+      {{- with include "weave-net.appArmorAnnotations" (list . "sleeve") }}
+      annotations: {{- . | trim | nindent 8 }}
+      {{- end }}
     spec:
       # Without it the pod would need the network that it carries.
       hostNetwork: true

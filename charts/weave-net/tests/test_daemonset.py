@@ -45,7 +45,7 @@ def test_nothing_is_privileged_and_capabilities_are_the_least() -> None:
         "ipam": [],
         "router": ["NET_ADMIN", "SYS_ADMIN"],
         "npc": ["NET_ADMIN"],
-        "cni-shim": ["DAC_OVERRIDE"],
+        "cni-shim": ["DAC_OVERRIDE", "NET_ADMIN"],
         "weave": [],
     }
 
@@ -155,10 +155,10 @@ def test_ranges_of_both_families_reach_all_services_that_need_them() -> None:
 @pytest.mark.parametrize(
     ("cni", "chain"),
     [
-        ({}, "portmap"),
-        ({"bandwidth": True}, "portmap,bandwidth"),
-        ({"hostPort": False, "bandwidth": True}, "bandwidth"),
-        ({"hostPort": False}, "none"),
+        ({}, "portmap,bandwidth"),
+        ({"bandwidth": False}, "portmap"),
+        ({"hostPort": False}, "bandwidth"),
+        ({"hostPort": False, "bandwidth": False}, "none"),
     ],
 )
 def test_reference_plugins_are_chained(cni: dict[str, Any], chain: str | None) -> None:

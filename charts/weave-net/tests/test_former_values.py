@@ -40,6 +40,8 @@ def test_former_values_work_as_a_file_and_when_they_are_reused(release, meaning,
     chart = shutil.copytree(CHART, tmp_path / "chart")
     (chart / "values.yaml").write_text(values_of(release))
     meaning = meaning | {"ipam": former["ipam"]}
+    if "bandwidth" in former["cni"]:
+        meaning["cni"] = {"bandwidth": False}
     if "strictNodeEgress" in former["networkPolicy"]:
         policies = meaning.get("networkPolicy", {}) | {"strictNodeEgress": False}
         meaning["networkPolicy"] = policies
@@ -58,6 +60,13 @@ def test_notes_say_when_reused_values_leave_the_own_node_open():
     assert words in notes(former)
     assert words not in notes()
     assert environment(containers({})["npc"])["WEAVE_STRICT_NODE_EGRESS"] == "true"
+
+
+def test_notes_say_when_reused_values_ignore_bandwidth_annotations():
+    words = "bandwidth annotations of pods are IGNORED"
+
+    assert words in notes(yaml.safe_load(values_of("c6929a22")))
+    assert words not in notes()
 
 
 def test_later_value_gets_its_default_and_given_values_stay(tmp_path):

@@ -53,7 +53,7 @@ def test_defaults_fit_selinux_and_docker():
     assert pod["securityContext"]["seLinuxOptions"] == {"type": "spc_t"}
     with_group = [each for each in pod["containers"] if "runAsGroup" in each["securityContext"]]
     assert [each["securityContext"]["capabilities"]["add"] for each in with_group] == [
-        ["DAC_OVERRIDE"]
+        ["DAC_OVERRIDE", "NET_ADMIN"]
     ]
 
 

@@ -136,8 +136,8 @@ def test_pod_gets_only_what_it_asks_for(node, limits, counts):
 
 @pytest.mark.parametrize("direction", [1, -1], ids=["upgrade", "rollback"])
 def test_device_goes_when_the_reference_plugin_has_only_one_of_the_calls(node, direction):
-    own = node.network()
-    chained = replace(own, version="1.0.0", plugins=({"type": "weave-net"}, REFERENCE))
+    own = replace(node.network(), version="1.0.0")
+    chained = replace(own, plugins=({"type": "weave-net"}, REFERENCE))
     first, second = [n.with_capability("bandwidth", ANNOTATED) for n in (chained, own)][::direction]
     sandbox, result = add(node, first)
     assert len(ifbs(node)) == 1

@@ -21,6 +21,7 @@ from weave_model.footprint import DEFAULT_PORT, VARIABLE, Footprint
 
 PAUSE_S = 2.0
 _ATTEMPTS = 5
+_APPARMOR = "container.apparmor.security.beta.kubernetes.io/clean"
 _WEAVE_NET_PEERS = "kube-peers.weave.works/peers"
 
 
@@ -106,6 +107,7 @@ def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
         "nodeSelector": {"kubernetes.io/os": "linux"},
         "tolerations": [{"operator": "Exists"}],
         "securityContext": {
+            "appArmorProfile": {"type": "Unconfined"},
             "seLinuxOptions": {"type": "spc_t"},
             "seccompProfile": {"type": "RuntimeDefault"},
         },
@@ -132,7 +134,9 @@ def _cleaning(kubectl: Kubectl, namespace: str, cleaners: Object) -> Iterator[st
     delete = "delete", "daemonset", name, f"--namespace={namespace}", "--ignore-not-found"
     kubectl.run(*delete)
     try:
-        kubectl.run("create", "--filename=-", stdin=json.dumps(cleaners))
+        # Kubernetes 1.29 drops the field appArmorProfile, which it does not know, and takes this.
+        cleaners["spec"]["template"]["metadata"]["annotations"] = {_APPARMOR: "unconfined"}
+        kubectl.run("create", "--validate=false", "--filename=-", stdin=json.dumps(cleaners))
         yield name
     finally:
         kubectl.run(*delete)
