@@ -29,7 +29,9 @@ asyncio.run(main())
 
 def run(program):
     command = [sys.executable, "-B", "-c", program]
-    return subprocess.run(command, cwd=IMAGES, capture_output=True, text=True, timeout=60)
+    return subprocess.run(
+        command, cwd=IMAGES, capture_output=True, text=True, timeout=60, check=False
+    )
 
 
 def test_threads_and_signals_wake_an_event_loop_without_unix_sockets():
