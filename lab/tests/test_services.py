@@ -33,11 +33,11 @@ def test_router_has_exactly_two_capabilities() -> None:
     assert "--ambient-caps=+net_admin,+sys_admin" in command
 
 
-def test_cni_shim_is_root_without_capabilities_in_the_groups_of_its_callees() -> None:
+def test_cni_shim_is_root_with_one_capability_in_the_groups_of_its_callees() -> None:
     command = services.CNI_SHIM.command()
 
     assert command[1:4] == ["--reuid=0", "--regid=56788", "--groups=56786,56787,56784,56781"]
-    assert "--bounding-set=-all" in command
+    assert "--bounding-set=-all,+net_admin" in command
 
 
 def test_npc_may_call_gossip_and_ipam() -> None:

@@ -96,5 +96,7 @@ def test_running_service_has_the_specified_user_and_groups(n1: Node, service: Se
 
     assert facts["Uid"].split() == [str(service.uid)] * 4
     assert facts["Gid"].split() == [str(service.gid)] * 4
-    assert facts["CapEff"] == ("0000000000201000" if service is ROUTER else "0" * 16)
+    assert int(facts["CapEff"], 16) == {ROUTER.name: 0x201000, "cni-shim": 0x1000}.get(
+        service.name, 0
+    )
     assert facts["NoNewPrivs"] == "1"

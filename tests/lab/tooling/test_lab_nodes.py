@@ -125,7 +125,7 @@ def test_folders_have_the_specified_owners_and_modes(node: Node) -> None:
         (GOSSIP, "0000000000000000"),
         (IPAM, "0000000000000000"),
         (ROUTER, "0000000000201000"),
-        (CNI_SHIM, "0000000000000000"),
+        (CNI_SHIM, "0000000000001000"),
     ],
     ids=lambda value: value.name if isinstance(value, Service) else None,
 )
