@@ -12,7 +12,7 @@ from tests.cri.runtime import Cri
 from weave_lab import Lab, LabSpec, Node, pause
 from weave_lab.containerd import Containerd
 
-CHAIN = ("--chain", "portmap")
+CHAIN = ("--chain", "portmap,bandwidth")
 
 
 @pytest.fixture(scope="module")

@@ -67,13 +67,21 @@ class Cri:
     # Sandboxes that were started and not removed.
     open: list[Sandbox] = field(default_factory=list)
 
-    def run(self, name: str, *, ports: Sequence[tuple[int, int]] = (), attempt: int = 0) -> Sandbox:
+    def run(
+        self,
+        name: str,
+        *,
+        ports: Sequence[tuple[int, int]] = (),
+        attempt: int = 0,
+        annotations=None,
+    ) -> Sandbox:
         """Runs a sandbox; `ports` are pairs of host and container port. Raises grpc.RpcError."""
         config = _messages.PodSandboxConfig(
             metadata=_messages.PodSandboxMetadata(
                 name=name, uid=str(uuid.uuid4()), namespace="default", attempt=attempt
             ),
             hostname=name,
+            annotations=annotations,
             port_mappings=[
                 _messages.PortMapping(host_port=host, container_port=inside)
                 for host, inside in ports

@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from tests.cri.runtime import Cri, Sandbox, Served, fetches
+from tests.lab.pods.test_bandwidth import buckets, ifbs
 from tests.waiting import wait_until
 from weave_lab import Node
 from weave_lab.spec import DEFAULT_RANGE
@@ -171,3 +172,15 @@ def test_failed_pod_leaves_nothing(n1: Cri) -> None:
     n1.remove(later)
     wait_until(lambda: node.exec(["weave", "ps"]).stdout == held)
     assert node.exec(["ls", "/run/netns"]).stdout == namespaces
+
+
+def test_bandwidth_annotations_limit_a_pod_until_its_end(n1):
+    limits = {"kubernetes.io/ingress-bandwidth": "40M", "kubernetes.io/egress-bandwidth": "16M"}
+    node = n1.run("limited", annotations=limits).node
+
+    found = [each["options"] for each in buckets(node)]
+    n1.remove_all()
+
+    assert sorted(each["rate"] for each in found) == [2_000_000, 5_000_000]
+    assert all(each["burst"] <= 500_000 for each in found)
+    assert ifbs(node) == []
