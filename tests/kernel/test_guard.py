@@ -173,20 +173,18 @@ def test_pods_cannot_send_into_a_tunnel_through_a_rewritten_port(a: Node, b: Nod
     assert decapsulated()
 
 
-def test_pods_of_other_nodes_cannot_reach_mesh_ports_through_a_service(
-    a: Node, b: Node, c: Node
-) -> None:
+def test_pods_of_other_nodes_cannot_reach_mesh_ports_through_a_service(a: Node, b: Node) -> None:
     b.foreign(
         dnat(
-            f"{c.underlay}:6785",
+            f"{a.underlay}:6785",
             "prerouting",
             f"udp dport {SERVICE_PORT}",
-            masquerade=f"ip daddr {c.underlay} masquerade",
+            masquerade=f"ip daddr {a.underlay} masquerade",
         )
     )
 
     def arrives() -> bool:
-        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, c.netns, 6785)
+        return _arrives(a.pods[0].netns, b.overlay, SERVICE_PORT, a.netns, 6785)
 
     assert not arrives()
 

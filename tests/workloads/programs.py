@@ -7,6 +7,7 @@ import socket
 import time
 from pathlib import Path
 
+from tests.waiting import wait_until
 from tests.workloads import hosts
 from tests.workloads.ends import PATIENCE_S
 from tests.workloads.workloads import arriving, connect, talk, target, workload
@@ -135,6 +136,8 @@ def _spare_neighbour_table(scene):
     fcntl.flock(scene.stack.enter_context(Path(__file__).open()), fcntl.LOCK_EX)  # noqa: SIM115
     for end, device in ((scene.node, scene.site.uplink), (scene.lan, "wire")):
         scene.stack.callback(end.ip, f"neighbour flush dev {device}")
+    # weave-net counts the entries of the workload before this one for three seconds.
+    wait_until(lambda: scene.node.run("nft list ruleset").count(" expires ") < 100, PATIENCE_S)
 
 
 @workload("outside", "lan", depends_on_host=True)

@@ -16,7 +16,6 @@ EACH_PUSH = (
     "plain-to-our-ports-outside-v6",
     "plain-host-program-to-our-ports-v4",
     "plain-vxlan-outside-6784-v4",
-    "plain-multicast-mdns-v6",
     "plain-stray-fin-v4",
     "plain-second-interface-v4",
     "vpn-crawler-outside-v4",

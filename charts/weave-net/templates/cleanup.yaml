@@ -19,6 +19,9 @@ spec:
   template:
     metadata:
       labels: {app: {{ $name }}}
+      {{- with include "weave-net.appArmorAnnotations" (list . "clean") }}
+      annotations: {{- . | trim | nindent 8 }}
+      {{- end }}
     spec:
       hostNetwork: true
       automountServiceAccountToken: false

@@ -263,5 +263,5 @@ VARIATIONS = [
         notes=1,
         only=("vxlan", "direct", "fallback", "cache"),
     ),
-    Variation("NAT to the loopback device", _to_loopback, shown="ok    source"),
+    Variation("NAT to the loopback device", _to_loopback, shown="ok    source", notes=1),
 ]

@@ -22,6 +22,8 @@ _ROUTES = "Look at the routes of this node, and at firewalls on the way"
 _FIREWALL = "Change the firewall that has this chain"
 _OWN_CHAIN = re.compile(r"((inet|netdev) weave|inet weave-(npc|ports)|ip6? weave-groups) ")
 _COMMENT = re.compile(r' comment "([^"]+)"$')
+# It refuses the packets to an unused address.
+_NO_POD = "inet weave no_pod"
 
 
 def ends_there(case: Case) -> bool:
@@ -115,7 +117,9 @@ def _elsewhere(case: Case, response: Response) -> Step | None:
     """A rule may send only this client to another destination. That of a Service may remember
     clients."""
     sent = response.sent
-    if not _is_diverted(case, sent) or sent.end in (Packet.END_DROPPED, Packet.END_LOST):
+    is_stopped = sent.end in (Packet.END_DROPPED, Packet.END_LOST)
+    has_no_pod = any(chain.name == _NO_POD for chain in sent.chains)
+    if not _is_diverted(case, sent) or (is_stopped and not has_no_pod):
         return None
     answer = {
         Response.REPLY_REFUSED: "which refuses it",

@@ -207,7 +207,7 @@ class Settings:
         env="WEAVE_NEIGHBOUR_LIMIT",
         parse=_parse_limit(25, _MAX_LIMIT),
         harmless=True,
-        help="hosts in the node's own networks that its pods may open connections to within 5 s; "
+        help="hosts in the node's own networks that its pods may open connections to within 3 s; "
         "default: 5/8 of gc_thresh3; 0: no limit",
     )
     join_limit: int = option(

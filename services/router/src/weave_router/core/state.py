@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from weave_model.egress import MAX_ENTRIES
 from weave_model.prefix import Family, Prefix, format_address
+from weave_router.core.naming import BRIDGE
 
 # Identifies our routes and rules (rtnetlink: rtm_protocol).
 ROUTE_PROTOCOL = 84
@@ -166,6 +167,11 @@ class Route:
     def key(self) -> RouteKey:
         """Table and destination. The router has one route for each."""
         return self.table, self.destination
+
+    @property
+    def takes_rest(self) -> bool:
+        """Whether it refuses the packets that no route to a pod or a peer takes."""
+        return self.kind is RouteKind.UNREACHABLE or self.link == BRIDGE
 
     @property
     def protocol(self) -> int:

@@ -297,7 +297,7 @@ def _in_route_order(operations: list[Operation]) -> list[Operation]:
 
     def is_block(operation: Operation) -> bool:
         what = getattr(operation, "what", None)
-        return getattr(what, "kind", None) in (RouteKind.UNREACHABLE, RouteKind.THROW)
+        return isinstance(what, Route) and (what.takes_rest or what.kind is RouteKind.THROW)
 
     return sorted(operations, key=is_block)
 

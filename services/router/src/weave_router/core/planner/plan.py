@@ -47,6 +47,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     if inputs.rings is not None and (paths := inputs.settled_paths) is not None:
         neighbours, fdb = tunnels.entries(options, paths, vxlans, memo)
         block_routes = routes.block_routes(inputs, paths, memo)
+        block_routes = block_routes.union(*(each.rest_routes for each in shares))
     else:
         block_routes = routes.found_block_routes(inputs, found)
         neighbours = frozenset(n for n in found.neighbours if n.link in naming.VXLAN.values())

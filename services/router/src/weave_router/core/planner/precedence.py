@@ -132,13 +132,13 @@ def _takes_place(route: HostRoute, places: Collection[Prefix]) -> bool:
 
 
 def _is_early(route: Route, wanted: Iterable[Route], found: KernelState) -> bool:
-    """Whether an `unreachable` route must wait.
+    """Whether a route that takes the rest must wait.
 
     The routes to pods move one by one, and until then they are in the main table. Before they have
     all moved, the rest of the range must not become unreachable.
     """
-    if route.kind is not RouteKind.UNREACHABLE or route.table == MAIN_TABLE:
+    if not route.takes_rest or route.table == MAIN_TABLE:
         return False
     there = {each.key for each in found.routes}
     others = (r for r in wanted if r.table == OWN_TABLE and r.kind is RouteKind.UNICAST)
-    return route.key not in there and any(other.key not in there for other in others)
+    return route.key not in there and any(r.key not in there for r in others if not r.takes_rest)

@@ -10,6 +10,7 @@ from weave_netlink import wire
 from weave_netlink.addresses import AF
 from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.wire import Request
+from weave_router.core import naming
 from weave_router.core.attach.view import Hop
 from weave_router.kernel.netlink import links, neighbours, routes
 
@@ -60,6 +61,8 @@ def next_hop(
         return Hop(refusal=_REFUSALS.get(error.errno or 0, str(error.strerror)))
     raw = attributes.get(_RTA_GATEWAY)
     gateway = Prefix.from_bytes(raw, len(raw) * 8) if raw else None
+    if name == naming.BRIDGE and gateway in naming.NOWHERE.values():
+        return Hop(refusal=_REFUSALS[errno.EHOSTUNREACH])
     mac = _mac(socket, gateway or destination, device)
     return Hop(name, gateway, routes.decode_source(answer), mac)
 

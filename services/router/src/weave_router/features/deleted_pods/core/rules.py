@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 
 from weave_model.prefix import Family, Prefix, format_address, subtract
 from weave_router.core import naming
-from weave_router.core.planner import precedence, routes
+from weave_router.core.planner import routes
 from weave_router.core.planner.inputs import Inputs, Share
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, reject, when
@@ -22,26 +22,24 @@ from weave_router.core.state import Route
 
 # The feature fills them. Their flag keeps them out of the plan.
 SETS = {f: f"deleted{f}" for f in Family}
-_NOWHERE = {Family.IPV4: Prefix.parse("169.254.1.2"), Family.IPV6: Prefix.parse("fe80::2")}
 _AFTER_DNAT = -90
 _DELETED = "the pod with this address was deleted"
 
 
 def share(inputs: Inputs) -> Share:
-    """The rules, and the routes as soon as the plan sets those of the blocks."""
-    if inputs.rings is None or inputs.settled_paths is None:
-        return Share(addition)
-    return Share(addition, routes=frozenset(_route(each, inputs) for each in _unused(inputs)))
+    """The rules and the routes."""
+    rest = frozenset(_route(each, inputs) for each in _unused(inputs))
+    return Share(addition, rest_routes=rest)
 
 
 def addition(options: RulesetOptions) -> Addition:
     """All rules."""
     unused = [
         f"rt {HEADER[f]} nexthop {format_address(f, gateway.address)} goto no_pod"
-        for f, gateway in _NOWHERE.items()
+        for f, gateway in naming.NOWHERE.items()
     ]
     no_pod = [
-        *(f"{HEADER[f]} daddr @{name} jump deleted_pod" for f, name in SETS.items()),
+        *(f"{HEADER[f]} daddr @{name} jump no_pod_any_more" for f, name in SETS.items()),
         reject("", "icmpx host-unreachable", "no pod with this address has a route"),
     ]
     deleted = [
@@ -54,7 +52,7 @@ def addition(options: RulesetOptions) -> Addition:
         "deleted pods",
         {Anchor.GUARD_FWD_FIRST: [f'oifname "{naming.BRIDGE}" jump unused']},
         [
-            Chain("deleted_pod", deleted),
+            Chain("no_pod_any_more", deleted),
             Chain("no_pod", no_pod),
             Chain("unused", unused),
             Chain("unused_out", unused, hook("filter", "output", _AFTER_DNAT)),
@@ -83,9 +81,8 @@ def _route(destination: Prefix, inputs: Inputs) -> Route:
     family = destination.family
     return Route(
         destination,
-        table=precedence.table(family, inputs.separated),
         link=naming.BRIDGE,
-        gateway=_NOWHERE[family],
+        gateway=naming.NOWHERE[family],
         onlink=True,
         source=next((each for each in inputs.overlay or () if each.family is family), None),
     )

@@ -26,8 +26,8 @@ from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.rules.ruleset import COUNTERS as GUARD_COUNTERS
 from weave_router.features.limits.core import fragments
 
-# The default size of the kernel's table. When it is full, entries go that are older than 5 s.
-USUAL_NEIGHBOURS = 1024
+# The default size of the kernel's table. It keeps an entry for as long as it looks for the host.
+USUAL_NEIGHBOURS, _SEARCH_S = 1024, 3
 # The part of it that pods use freely.
 _FREE = 5 / 8
 # Beyond that, per second and as a burst: of each pod, of each pod without the others, and of all
@@ -53,13 +53,13 @@ _ETHERNET, _INFINIBAND = 1, 32
 _TYPE = {Family.IPV4: "ipv4_addr", Family.IPV6: "ipv6_addr"}
 
 
-def _next_hops(family: Family, size: int) -> str:
-    return f"type {_TYPE[family]}; size {size}; flags dynamic, timeout; timeout {NEXT_HOP_S}s"
+def _next_hops(family: Family, size: int, seconds: int) -> str:
+    return f"type {_TYPE[family]}; size {size}; flags dynamic, timeout; timeout {seconds}s"
 
 
 SETS: Mapping[str, str] = {
     **fragments.SETS,
-    **{f"next_hops{f}": _next_hops(f, 4096) for f in Family},
+    **{f"next_hops{f}": _next_hops(f, 4096, NEXT_HOP_S) for f in Family},
     **{
         f"held_back{f}": f"type {_TYPE[f]}; size 4096; flags timeout; timeout {HELD_BACK_S}s"
         for f in Family
@@ -102,7 +102,7 @@ class Rules:
                 Chain("few_neighbours", _few_neighbours()),
                 Chain("leaving", _leaving(options)),
             ],
-            {**SETS, **{free[f]: _next_hops(f, sizes[f]) for f in Family}},
+            {**SETS, **{free[f]: _next_hops(f, sizes[f], _SEARCH_S) for f in Family}},
             [f"counter {name} {{ }}" for name in COUNTERS if name not in GUARD_COUNTERS],
         )
 
