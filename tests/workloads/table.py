@@ -10,9 +10,7 @@ from tests.workloads.workloads import WORKLOADS
 
 # On the bridge, these large pings stay unanswered after the ICMP error from the smaller link.
 _NOT_ON_THE_BRIDGE = "jumbo-bridge-ping-outside-v6"
-_KNOWN_FAULTS = {
-    "multicast-mdns-v6": "each pod has a link of its own, so ff02::/16 reaches no other"
-}
+_KNOWN_FAULTS = {"multicast-mdns-v6": "ff02::/16 ends on the pod's own link"}
 
 
 def entries(hosts, each_push=()):

@@ -115,3 +115,15 @@ def test_plan_has_no_more_groups_than_peers_accept() -> None:
     plan = groups.plan(PEERS[0], OWN, pods, {}, RING, Settings(membership_limit=9999))
 
     assert len(plan.local) == groups.MAX_LOCAL
+
+
+@pytest.mark.parametrize(
+    ("further", "is_unheard"), [("", False), ("ff02::fb", True), ("ff02::fb 224.0.0.251", False)]
+)
+def test_member_is_unheard_with_only_link_local_groups_of_its_programs(further, is_unheard):
+    joined = map(
+        Prefix.parse, f"224.0.0.1 ff01::1 ff02::1 ff02::2 ff02::1:ff00:2 {further}".split()
+    )
+    addresses = Prefix.parse("10.32.0.2"), Prefix.parse("fd00:32::2")
+
+    assert groups.member("pod", 1, addresses, joined, None).is_unheard is is_unheard

@@ -33,7 +33,7 @@ GATEWAY_MAC = bytes.fromhex("0eeeeeeeee01")
 # kernel removes a device's routes with its last IPv4 address.
 GATEWAY_IPV4 = Prefix.parse("169.254.1.1/32")
 GATEWAY_IPV6 = Prefix.parse("fe80::1/128")
-# The gateway of the routes to unused addresses. It does not exist, and the rules refuse its packets.
+# The gateway for unused addresses. It does not exist, and the rules refuse its packets.
 NOWHERE = {Family.IPV4: Prefix.parse("169.254.1.2"), Family.IPV6: Prefix.parse("fe80::2")}
 _LINK_LOCAL = Prefix.parse("169.254.0.0/16"), Prefix.parse("fe80::/10")
 

@@ -51,6 +51,8 @@ _IPV4_COPIES = (
 _DEFAULTS = Settings()
 
 _T = TypeVar("_T")
+# The kernel joins these by itself (RFC 4291 section 2.8).
+_OF_KERNEL = tuple(map(Prefix.parse, ("ff01::/16", "ff02::/126", "ff02::1:ff00:0/104")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +72,8 @@ class Member:
     addresses: tuple[Prefix, ...]
     groups: tuple[Prefix, ...]
     refused: int = 0
+    # Its programs have joined only link-local groups of IPv6, which are not carried.
+    is_unheard: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,10 +122,13 @@ def member(
 ) -> Member:
     """A pod with the groups that it gets. At its limit it keeps those that it had before."""
     families, had = {a.family for a in addresses}, set(before.groups if before else ())
-    wanted = {g for g in joined if g.family in families and is_carried(g)} - set(BROADCASTS)
+    own = {g for g in joined if g.family in families} - set(BROADCASTS)
+    wanted = set(filter(is_carried, own))
+    is_unheard = not wanted and any(not any(each.contains(g) for each in _OF_KERNEL) for g in own)
     kept = sorted(wanted, key=lambda group: (group not in had, group))[:most]
     broadcasts = BROADCASTS if Family.IPV4 in families else ()
-    return Member(link, index, addresses, (*broadcasts, *sorted(kept)), len(wanted) - len(kept))
+    found = (*broadcasts, *sorted(kept))
+    return Member(link, index, addresses, found, len(wanted) - len(kept), is_unheard)
 
 
 def plan(
