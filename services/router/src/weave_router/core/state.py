@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from weave_model.egress import MAX_ENTRIES
+from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix, format_address
-from weave_router.core.naming import BRIDGE
 
 # Identifies our routes and rules (rtnetlink: rtm_protocol).
 ROUTE_PROTOCOL = 84
@@ -171,7 +171,7 @@ class Route:
     @property
     def takes_rest(self) -> bool:
         """Whether it refuses the packets that no route to a pod or a peer takes."""
-        return self.kind is RouteKind.UNREACHABLE or self.link == BRIDGE
+        return self.kind is RouteKind.UNREACHABLE or self.link == FOOTPRINT.bridge
 
     @property
     def protocol(self) -> int:

@@ -99,10 +99,10 @@ class Share:
     # The elements of its sets.
     sets: Mapping[str, frozenset[Element]] = field(default_factory=dict)
     routes: frozenset[Route] = frozenset()
-    # Routes on the bridge that take what no route to a pod takes. They move with those routes.
-    rest_routes: frozenset[Route] = frozenset()
     rules: frozenset[Rule] = frozenset()
     sysctls: frozenset[Sysctl] = frozenset()
+    # Routes on the bridge that take what no route to a pod takes. They move with those routes.
+    rest_routes: frozenset[Route] = field(default=frozenset(), kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
