@@ -523,7 +523,8 @@ def test_sleeve_opens_nothing(underlay6):
     with encrypting_nodes(underlay6=underlay6) as (made, _):
         for is_ipv6 in (False, True):
             with policed(made.nodes, is_ipv6=is_ipv6) as ends:
+                # A raw socket would also get the last segments of an allowed connection.
+                assert_raw_packets_open_nothing(ends)
                 assert_closed_until_one_admits(ends)
                 assert packets.can_talk_tcp(ends[0].pod.netns, ends[1].pod.netns, ends[1].address)
-                assert_raw_packets_open_nothing(ends)
         assert made.nodes[0].reconcile() == []

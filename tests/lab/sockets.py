@@ -1,8 +1,11 @@
 """Sockets of this process inside a pod or a node of a lab."""
 
+import contextlib
 import socket
 import subprocess
 import sys
+
+from weave_lab import Node, Pod
 
 _HAND_OVER = """
 import socket, sys
@@ -11,7 +14,13 @@ socket.send_fds(socket.socket(fileno=0), [b"."], [each.fileno() for each in made
 """
 
 
-def sockets_in(stack, place, address, kind=socket.SOCK_STREAM, count=1):
+def sockets_in(
+    stack: contextlib.ExitStack,
+    place: Node | Pod,
+    address: str,
+    kind: socket.SocketKind = socket.SOCK_STREAM,
+    count: int = 1,
+) -> list[socket.socket]:
     """New sockets in the family of `address`, which end with the stack."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     here, there = socket.socketpair()
