@@ -125,7 +125,7 @@ def test_kernel_gets_each_rate_that_kubernetes_allows(node, bits):
 
 @pytest.mark.parametrize(
     ("limits", "counts"),
-    [({}, (0, 0)), ({"ingressRate": INGRESS}, (0, 1)), ({"egressRate": EGRESS}, (1, 1))],
+    [({}, (0, 0)), ({"ingressRate": INGRESS}, (1, 1)), ({"egressRate": EGRESS}, (1, 1))],
 )
 def test_pod_gets_only_what_it_asks_for(node, limits, counts):
     assert [each["type"] for each in node.network().plugins] == ["weave-net"]
@@ -158,6 +158,20 @@ def test_del_of_a_second_interface_leaves_the_limit_of_the_first(node):
         node.runtime().delete(network, second, result)
 
         assert ifbs(node) == before
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_limits_return_with_a_repaired_link(node, peers, restarts):
+    with pod(node) as sandbox:
+        if restarts:
+            node.stop("cni-shim")
+            node.start("cni-shim")
+            node.wait_ready()
+
+        node.exec(["ip", "-n", sandbox.pod, "link", "del", "eth0"])
+
+        wait_until(lambda: len(buckets(node)) == 2, LIMIT_S)
+        assert_limits(node, sandbox, peers["n2"], peers["n2"].address)
 
 
 def test_device_goes_after_a_del_without_the_daemon(node):

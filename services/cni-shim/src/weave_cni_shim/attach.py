@@ -81,6 +81,8 @@ class Attacher:
         self._undo_s = min(UNDO_S, timeout_s / 4)
         self._postpone = postpone
         self.turns = Turns()
+        # Each ADD with a bandwidth limit sets it.
+        self.has_limited = asyncio.Event()
 
     @property
     def enforces_policy(self) -> bool:
@@ -163,6 +165,7 @@ class Attacher:
         if wanted.limits:
             limiting = shaping.limit(key, prepared.host_interface, prepared.mtu, wanted.limits)
             await _step("bandwidth", limiting)
+            self.has_limited.set()
         if not is_open:
             await self._open(port)
         return Attached(

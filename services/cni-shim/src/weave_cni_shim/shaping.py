@@ -2,16 +2,20 @@
 
 Packets to the pod wait in a token bucket (tbf) of the port. Linux queues only packets that leave a
 device, so a filter sends those from the pod through an ifb device with a second bucket.
+Each limited pod has an ifb device. Its alias has what a port needs that the router makes again.
 The layouts are those of linux/pkt_sched.h, linux/pkt_cls.h and linux/tc_act/tc_mirred.h.
 """
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import hashlib
+import json
 import logging
 import socket
 import struct
+from dataclasses import astuple
 from functools import partial
 
 from weave_cni_shim.core.bandwidth import Bucket, Limits
@@ -21,6 +25,8 @@ from weave_netlink import wire
 from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Request
 from weave_runtime.tasks.cancelling import in_thread
+from weave_runtime.tasks.pulse import pulse
+from weave_runtime.tasks.retried import Retried
 
 _NEWLINK, _DELLINK, _GETLINK, _SETLINK, _NEWQDISC, _NEWTFILTER = 16, 17, 18, 19, 36, 44
 _NEW = wire.NLM_F_CREATE | wire.NLM_F_EXCL
@@ -29,8 +35,10 @@ _LINK = struct.Struct("=4xiII")
 _UP = 1
 _NAME, _MTU, _LINKINFO, _ALIAS = 3, 4, 18, 20
 _IS_IFB = wire.nested(_LINKINFO, wire.text(1, "ifb"))
-# The alias of each ifb device of ours is this text and the name of the port.
+# The alias of each ifb device of ours is this text, and then in JSON: the name of the port, its
+# index, and the buckets.
 _OWNER = "weave-net limits "
+_CHECK_S = 1.0
 
 # struct tcmsg: device, handle, parent, info.
 _TC = struct.Struct("=4xiIII")
@@ -65,24 +73,55 @@ async def limit(key: AttachmentKey, port: str, mtu: int, limits: Limits) -> None
 async def release(key: AttachmentKey) -> None:
     """Removes the ifb device of an attachment, if it has one. The rest goes with the port."""
     name = _ifb_name(key)
-    if _exists(name):
+    if _index(name):
         try:
             await in_thread(partial(_remove, name))
         except OSError as error:
             log.warning("cannot remove a device: %s", error, extra={"attachment": str(key)})
 
 
+async def keep(has_limited: asyncio.Event) -> None:
+    """Limits the ports that the router has made again, forever. Without limited pods it sleeps
+    until `has_limited` is set."""
+    restoring = Retried("restore the bandwidth limits of a pod")
+    while True:
+        has_limited.clear()
+        is_needed = True
+        with restoring.attempt():
+            is_needed = await in_thread(_restore)
+        await (pulse(_CHECK_S) if is_needed else has_limited.wait())
+
+
 def remove_unused() -> None:
     """Removes our ifb devices whose port has gone without a DEL. Blocks."""
     try:
-        with NetlinkSocket() as kernel:
-            found = kernel.dump(Request(_GETLINK, 0, _LINK.pack(0, 0, 0) + _IS_IFB, "devices"))
-        for fields in (wire.parse_attributes(each.payload, _LINK.size) for each in found):
-            alias = wire.read_text(fields.get(_ALIAS, b""))
-            if alias.startswith(_OWNER) and not _exists(alias.removeprefix(_OWNER)):
-                _remove(wire.read_text(fields[_NAME]))
+        for ifb, port, _, _ in _limited():
+            if not _index(port):
+                _remove(ifb)
     except OSError as error:
         log.warning("cannot remove the ifb devices of former pods: %s", error)
+
+
+def _restore() -> bool:
+    """Returns whether any pod has limits."""
+    found = _limited()
+    for ifb, port, index, limits in found:
+        if _index(port) not in (0, index):
+            _limit_port(ifb, port, limits)
+    return bool(found)
+
+
+def _limited() -> list[tuple[str, str, int, Limits]]:
+    """The name of each ifb device of ours, and the content of its alias."""
+    with NetlinkSocket() as kernel:
+        links = kernel.dump(Request(_GETLINK, 0, _LINK.pack(0, 0, 0) + _IS_IFB, "devices"))
+    found = []
+    for fields in (wire.parse_attributes(each.payload, _LINK.size) for each in links):
+        if (alias := wire.read_text(fields.get(_ALIAS, b""))).startswith(_OWNER):
+            port, index, *buckets = json.loads(alias.removeprefix(_OWNER))
+            limits = Limits(*(Bucket(*each) if each else None for each in buckets))
+            found.append((wire.read_text(fields[_NAME]), port, index, limits))
+    return found
 
 
 def _ifb_name(key: AttachmentKey) -> str:
@@ -93,12 +132,12 @@ def _ifb_name(key: AttachmentKey) -> str:
     return f"bwp{digest.hexdigest()[:12]}"
 
 
-def _exists(name: str) -> bool:
+def _index(name: str) -> int:
+    """0: there is no such device."""
     try:
-        socket.if_nametoindex(name)
+        return socket.if_nametoindex(name)
     except OSError:
-        return False
-    return True
+        return 0
 
 
 def _remove(name: str) -> None:
@@ -107,20 +146,25 @@ def _remove(name: str) -> None:
 
 
 def _limit(ifb: str, port: str, mtu: int, limits: Limits) -> None:
+    # An interrupted ADD may have left it.
+    _remove(ifb)
+    device = _named(ifb, _UP) + wire.u32(_MTU, mtu) + _IS_IFB
+    with NetlinkSocket() as kernel:
+        kernel.execute_all([Request(_NEWLINK, _NEW, device, "module ifb")])
+        if limits.egress:
+            kernel.execute_all([_bucket(socket.if_nametoindex(ifb), limits.egress)])
+    _limit_port(ifb, port, limits)
+
+
+def _limit_port(ifb: str, port: str, limits: Limits) -> None:
     index = socket.if_nametoindex(port)
+    alias = _OWNER + json.dumps([port, index, *astuple(limits)])
     with NetlinkSocket() as kernel:
         if limits.ingress:
             kernel.execute_all([_bucket(index, limits.ingress)])
         if limits.egress:
-            # An interrupted ADD may have left it.
-            _remove(ifb)
-            device = _named(ifb, _UP) + wire.u32(_MTU, mtu) + _IS_IFB
-            alias = _named(ifb) + wire.text(_ALIAS, _OWNER + port)
-            kernel.execute_all(
-                [Request(_NEWLINK, _NEW, device, "module ifb"), Request(_SETLINK, 0, alias, ifb)]
-            )
-            target = socket.if_nametoindex(ifb)
-            kernel.execute_all([_bucket(target, limits.egress), *_redirection(index, target)])
+            kernel.execute_all(_redirection(index, socket.if_nametoindex(ifb)))
+        kernel.execute_all([Request(_SETLINK, 0, _named(ifb) + wire.text(_ALIAS, alias), ifb)])
 
 
 def _named(name: str, flags: int = 0) -> bytes:

@@ -137,6 +137,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         )
         server.add(add_CniServicer_to_server, service)
         supervisor.start("spool", spool.run(verbs.carry_out))
+        supervisor.start("bandwidth", shaping.keep(attacher.has_limited))
         supervisor.start("readiness", readiness.run())
         for name, channel in needed.items():
             supervisor.start(
