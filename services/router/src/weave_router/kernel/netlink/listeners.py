@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 import struct
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
-from weave_netlink.socket import NetlinkSocket
+from weave_netlink.socket import NetlinkError, NetlinkSocket
 from weave_netlink.wire import Message, Request
 from weave_router.core.attach.view import Listener
 
@@ -34,9 +35,16 @@ def dump(protocol: str, family: Family) -> Request:
 
 
 def of_this_namespace() -> list[Listener]:
-    """The sockets that the calling thread sees. Raises OSError."""
+    """The sockets that the calling thread sees, of the protocols that the kernel can list. Raises
+    OSError."""
+    dumps = []
     with NetlinkSocket(NETLINK_SOCK_DIAG) as kernel:
-        dumps = [(each, kernel.dump(dump(each, f))) for each in PROTOCOLS for f in Family]
+        for protocol in PROTOCOLS:
+            try:
+                dumps += [(protocol, kernel.dump(dump(protocol, f))) for f in Family]
+            except NetlinkError as error:
+                if error.errno != errno.ENOENT:
+                    raise
     found = (decode(message, protocol) for protocol, messages in dumps for message in messages)
     return list(filter(None, found))
 
