@@ -169,6 +169,7 @@ def test_pods_cannot_send_into_a_tunnel_through_a_rewritten_port(a: Node, b: Nod
     assert not decapsulated()
 
     a.forget_rule("new_out", "daddr @peers4 goto mesh_ports")
+    a.forget_rule("new_out", "ip ttl > 30 udp dport")
     a.forget_rule("new_out", "udp dport 6783-6784 drop")
     assert decapsulated()
 

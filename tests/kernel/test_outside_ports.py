@@ -2,6 +2,7 @@
 
 import contextlib
 import socket
+from dataclasses import replace
 
 import pytest
 
@@ -83,17 +84,28 @@ def test_pod_cannot_write_into_the_tunnel_at_an_unpublished_address(a, b, port, 
         assert forgery_arrives(sender, b, a.pods[1].ip, place, behind=behind)
 
 
+def test_host_that_raises_the_ttl_opens_no_way_into_the_tunnel(a, b):
+    place = host(a, 77), 6784
+    rules = "type filter hook postrouting priority -150; ip ttl set 64; ip6 hoplimit set 64"
+    a.foreign(f"table inet t {{ chain c {{ {rules}; }}; }}")
+
+    with packets.udp_socket(a.pods[0].netns, family=packets.family_of(place[0])) as sender:
+        assert not forgery_arrives(sender, b, a.pods[1].ip, place)
+
+
 def test_ports_stay_closed_while_a_peer_does_not_check_the_ttl(whole, a):
     pod, outside = a.pods[0].netns, host(a, 200)
     family = packets.family_of(outside)
-    a.options(peers_check_ttl=False)
+    a.inputs = replace(a.inputs, peers_check_ttl=False)
+    a.reconcile()
     try:
         with packets.udp_socket(pod, family=family) as near:
             near.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, 5)
             assert reached_ports(whole, near) == [6785, 6786]
         assert not packets.connects(pod, whole.outsider, outside, TCP_PORT)
     finally:
-        a.options(peers_check_ttl=True)
+        a.inputs = replace(a.inputs, peers_check_ttl=True)
+        a.reconcile()
 
 
 def test_pod_answers_an_outside_client_that_has_the_port_of_the_tunnel(whole, a):

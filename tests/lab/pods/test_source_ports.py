@@ -89,6 +89,6 @@ def test_host_port_is_kept_only_for_its_pod(pod, keeps):
     try:
         wait_until(lambda: not keeps(pod, UDP, HOST_PORT), 15)
 
-        assert keeps(owner, UDP, HOST_PORT)
+        wait_until(lambda: keeps(owner, UDP, HOST_PORT), 2)
     finally:
         pod.node.delete_pod("owner")

@@ -57,10 +57,12 @@ class Mesh:
         found = (address for each in self.endpoints.values() for address in each.aliases)
         return frozenset(found) if self.knows_endpoints else None
 
-    @property
-    def peers_check_ttl(self) -> bool:
-        """Whether all routers are known to have the rules of `short_ttl`."""
-        return self.knows_endpoints and all(each.checks_ttl for each in self.endpoints.values())
+    def all_check_ttl(self, own: PeerName | None) -> bool | None:
+        """Whether all other routers have the rules of `short_ttl`. None: still unknown."""
+        if not all(each.checks_ttl for each in self.endpoints.values()):
+            return False
+        has_all = all(peer.name in self.endpoints for peer in self.without(own))
+        return True if self.knows_endpoints and self.peers is not None and has_all else None
 
     def without(self, name: PeerName | None) -> tuple[Peer, ...]:
         """All peers except one."""

@@ -167,9 +167,9 @@ class Node:
     def learn_endpoints(self, told: Mapping[PeerName, Endpoint]) -> None:
         """Takes what the other routers publish. If the node encrypts, the key of a known peer
         stays. gossip may have lost its state, and the packets of pods need the key."""
-        before = self._aliases
+        before = self._aliases, self.mesh.all_check_ttl(self.own.name)
         self.mesh.learn_endpoints(told, keeps_old=bool(self.paths.own.names))
-        if self._aliases != before:
+        if (self._aliases, self.mesh.all_check_ttl(self.own.name)) != before:
             self.on_peers()
 
     @property
@@ -243,7 +243,6 @@ class Node:
             exposed=self.own.exposed,
             is_plain_host=self.is_plain_host,
             has_policies=self.has_policies,
-            peers_check_ttl=self.mesh.peers_check_ttl,
             old=self.host.old_network(is_direct=self.may_be_direct),
             uplinks=self.host.underlay.devices,
             lan_devices=self.host.underlay.lan_devices,
@@ -311,6 +310,7 @@ class Node:
                 ),
             ),
             aliases=self._aliases,
+            peers_check_ttl=self.mesh.all_check_ttl(self.own.name),
             refusing=self.data_path.refusing,
             host_routes=self.host.routes,
             separated=self.separated,

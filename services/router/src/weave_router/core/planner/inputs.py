@@ -87,8 +87,6 @@ class Options:
     is_plain_host: bool = False
     # A policy protects a pod of this node, or has done so since the router started.
     has_policies: bool = False
-    # All peers are known to have the rules of `short_ttl`.
-    peers_check_ttl: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +124,8 @@ class Inputs:
     # WireGuard does not have its peers yet. So the tunnels stay as found, and trust can only end.
     keeps_tunnels: bool = False
     shares: tuple[Share, ...] = ()
+    # All peers have the rules of `short_ttl`.
+    peers_check_ttl: bool | None = True
 
     @property
     def feature_sets(self) -> dict[str, frozenset[Element]]:

@@ -73,7 +73,6 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
                 exposed=options.exposed,
                 is_plain_host=options.is_plain_host,
                 has_policies=options.has_policies,
-                peers_check_ttl=options.peers_check_ttl,
                 old=options.old,
                 # Needed even if the router cannot add the rule, because an administrator can.
                 mark_forwarded=bool(found.blockers or inputs.refusing),

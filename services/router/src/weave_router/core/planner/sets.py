@@ -13,10 +13,12 @@ from weave_router.core.planner import routes
 from weave_router.core.planner.inputs import Inputs
 from weave_router.core.planner.memo import Memo
 from weave_router.core.planner.peer_path import PathKind
-from weave_router.core.rules import ruleset
+from weave_router.core.rules import ruleset, short_ttl
 from weave_router.core.rules.connections import Masquerade
 from weave_router.core.state import EGRESS_SETS, Element, KernelState
 from weave_router.core.trust import covers
+
+_ANYWHERE = Prefix.parse("0.0.0.0/0"), Prefix.parse("::/0")
 
 
 def elements(inputs: Inputs, found: KernelState, memo: Memo) -> dict[str, frozenset[Element]]:
@@ -170,4 +172,5 @@ def _prefix_sets(
         "remote": remote,
         "relayed": routes.relayed(inputs, owned),
         "direct": direct,
+        short_ttl.DESTINATIONS: {True: _ANYWHERE, False: (), None: None}[inputs.peers_check_ttl],
     }

@@ -61,7 +61,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("mesh_ports", _drops(closed_ports.MESH_PORTS)),
         Chain("mesh_in", _mesh_in()),
         Chain("mesh_fwd", _mesh_fwd()),
-        Chain("mesh_out", list(short_ttl.leaving())),
+        Chain("mesh_out", list(short_ttl.balanced())),
         Chain("unrouted", _unrouted(options)),
         Chain("configuring", _configuring(options.encryption)),
         Chain("loopback", _loopback()),
@@ -181,7 +181,7 @@ def _mesh_fwd() -> list[str]:
         *drops(vxlan, "@peers"),
         *drops(trial, "@peers"),
         *drops(trial, "!= @universe"),
-        *short_ttl.leaving(),
+        *short_ttl.forwarded(),
         *drops(vxlan, "!= @universe"),
     ]
 
@@ -272,6 +272,7 @@ def _new_out() -> list[str]:
         tcp_flags.FIRST_OUT,
         # Most connections end the chain here: the rules below close no other port of TCP.
         f"tcp dport != {_span(closed_ports.MESH_PORTS[closed_ports.TCP])} accept",
+        *short_ttl.raised(),
         *(f"{_TO_DHCP_CLIENT} {HEADER[f]} daddr @peers{f} jump configuring" for f in Family),
         # Masqueraded, packets of any container would come from this node. The tunnel's own packets
         # come here, too, if another table sets a tracking zone.

@@ -46,8 +46,6 @@ class RulesetOptions:
     has_policies: bool = False
     # The links of `gateways` with the pod's own addresses.
     gateway_addresses: frozenset[tuple[str, Prefix]] = frozenset()
-    # See `short_ttl`.
-    peers_check_ttl: bool = True
 
 
 @dataclass(frozen=True, slots=True)

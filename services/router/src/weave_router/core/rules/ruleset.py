@@ -66,7 +66,7 @@ SETS: Mapping[str, str] = {
     **{f"bindings{f}": f"type ifname . ether_addr . {_ADDRESS_TYPE[f]}" for f in Family},
     **{
         f"{stem}{f}": f"type {_ADDRESS_TYPE[f]}; flags interval"
-        for stem in ("universe", "local", "remote", "relayed", "direct")
+        for stem in ("universe", "local", "remote", "relayed", "direct", short_ttl.DESTINATIONS)
         for f in Family
     },
     # With a size, the kernel uses a hash table of fixed size, which has the fastest lookup.
@@ -203,7 +203,7 @@ def _chains(options: RulesetOptions, added: Sequence[Addition]) -> list[Chain]:
         *of_features.pop("limits", ()),
         *origins.chains(options),
         *spare_port.chains(encryption),
-        *short_ttl.chains(peers_check_ttl=options.peers_check_ttl),
+        *short_ttl.chains(),
         *tcp_flags.chains(options.smallest_mtu, is_loose=options.is_conntrack_loose),
         *outsiders.chains(options),
         *users.chains(encryption),
