@@ -25,8 +25,9 @@ from weave_lab import Lab, LabSpec, Node, Pod
 _PAIRS = 5000
 # The outside answers for all these addresses, so each query is a new connection.
 _SERVERS = ipaddress.ip_network("198.18.0.0/15")
+# It comes before the masquerade of the router.
 _RANDOM = (
-    "table ip random { chain c { type nat hook postrouting priority 100; "
+    "table ip before { chain c { type nat hook postrouting priority 50; "
     f"ip daddr {_SERVERS} masquerade fully-random; }}; }}"
 )
 # By case: the pod and the source port of each query. Equal ends share a socket.
@@ -78,7 +79,8 @@ def _answering(outside: Netns) -> Iterator[None]:
 
 
 def _lost(node: Node, pods: Sequence[Pod], ends: Sequence[tuple[int, int]], rule: str) -> int:
-    node.exec(["sh", "-c", f"nft delete table ip random; nft '{rule}'; conntrack -F"])
+    node.exec(["nft", f"add table ip before; delete table ip before; {rule}"])
+    node.exec(["conntrack", "-F"])
     with contextlib.ExitStack() as stack, mmap.mmap(-1, 16) as steps:
         made = {}
         for pod, port in set(ends):
