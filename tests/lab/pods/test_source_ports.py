@@ -83,12 +83,24 @@ def test_port_is_changed_while_the_node_serves_it(pod, keeps, outside):
         assert not keeps(pod, UDP, 10250)
 
 
+def test_new_server_counts_after_a_restart_of_the_router(pod, keeps, outside):
+    pod.node.kill("router")
+    pod.node.start("router")
+    pod.node.wait_ready()
+    with contextlib.ExitStack() as stack:
+        (server,) = sockets_in(stack, pod.node, outside, UDP)
+        server.bind(("", 10251 + (":" in outside)))
+
+        wait_until(lambda: not keeps(pod, UDP, server.getsockname()[1]), 15)
+
+
 def test_host_port_is_kept_only_for_its_pod(pod, keeps):
     port = {"hostPort": HOST_PORT, "containerPort": HOST_PORT, "protocol": "udp"}
     owner = pod.node.add_pod("owner", ports=[port])
     try:
         wait_until(lambda: not keeps(pod, UDP, HOST_PORT), 15)
 
-        wait_until(lambda: keeps(owner, UDP, HOST_PORT), 2)
+        assert keeps(owner, UDP, HOST_PORT)
     finally:
         pod.node.delete_pod("owner")
+        wait_until(lambda: str(HOST_PORT) not in shell(pod.node, "nft list table inet weave"), 15)

@@ -32,6 +32,9 @@ class TakenPorts(Feature):
         self._kernel = router.kernel
         self._executor = router.threads.reconcile
         self._has_new_rules = asyncio.Event()
+        # Only those of the loaded rules, which exempt the owner. A pod that gets a random port
+        # once keeps it for further connections.
+        self._host_ports: set[tuple[str, int]] = set()
         router.node.signals.applied.connect(self._on_round)
 
     async def run(self, gossip: GossipAsyncStub, ipam: IpamAsyncStub) -> None:
@@ -50,9 +53,7 @@ class TakenPorts(Feature):
             (each.protocol.lower(), each.port)
             for each in await run_in(self._executor, self._kernel.listeners)
             if not any(network.contains(each.address) for network in _LOOPBACK)
-        }
-        for record in self._node.attachments:
-            ports.update((each.protocol, each.host_port) for each in record.attachment.host_ports)
+        } | self._host_ports
         keys = {
             name: {port.to_bytes(2) for of, port in ports if of == protocol}
             for protocol, name in TAKEN.items()
@@ -60,5 +61,7 @@ class TakenPorts(Feature):
         await run_in(self._executor, lambda: self._kernel.fill(keys))
 
     def _on_round(self, done: Applied) -> None:
+        forwards = (each for port in done.inputs.ports if port.open for each in port.forwards)
+        self._host_ports = {(each.protocol, each.host_port) for each in forwards}
         if any(isinstance(each, LoadRuleset) for each in done.operations):
             self._has_new_rules.set()
