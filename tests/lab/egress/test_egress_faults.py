@@ -482,9 +482,7 @@ def test_one_pod_cannot_fill_the_neighbour_table_of_the_gateway(pod, n1, n2):
 
         assert 600 < run(n2, "ip", "neighbour").count("198.18.") < 800
         assert both(modest) == FIRST
-        wait_until(
-            lambda: f"{pod.address} of node n1 sends to so many" in str(status(n2).problems)
-        )
+        wait_until(lambda: f"{pod.address} of node n1 sends to so many" in str(status(n2).problems))
     finally:
         run(n2, "ip", "route", "del", "198.18.0.0/16")
 
