@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_model.prefix import Prefix
-from weave_router.core.rules import ruleset, tcp_flags
+from weave_router.core.rules import ruleset, short_ttl, tcp_flags
 from weave_router.core.rules.closed_ports import CLOSED_PORTS
 from weave_router.core.rules.connections import Connection, is_forbidden
 from weave_router.core.rules.expressions import HEADER
@@ -106,8 +106,8 @@ TEST = re.compile(
 def is_dropped(case: Case, chain: str = "new_out") -> bool:
     """Follows the packet through the chain, as nftables does."""
     for rule in CHAINS[chain].rules:
-        # No case is a reset, and that chain drops nothing else.
-        rest, fits = rule, rule != tcp_flags.FIRST_OUT
+        # No case is a reset, or has a TTL that a rule of the host has raised.
+        rest, fits = rule, rule not in (tcp_flags.FIRST_OUT, *short_ttl.raised())
         while test := TEST.match(rest):
             rest, fits = rest[test.end() :], fits and case.fits(test)
         if fits and rest.startswith("drop comment "):
