@@ -150,6 +150,7 @@ def test_pods_cannot_send_into_the_tunnel_of_another_node(a: Node, b: Node) -> N
 
     a.forget_rule("guard_fwd", "jump mesh_fwd")
     a.forget_rule("new_out", "daddr @peers4 goto mesh_ports")
+    a.forget_rule("new_out", "ip ttl > 30 udp dport")
     a.forget_rule("new_out", "udp dport 6783-6784 drop")
     assert decapsulated()
 
