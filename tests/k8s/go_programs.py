@@ -1,7 +1,6 @@
 """Programs that are built from Go modules once, and kept.
 
-A folder with go.mod and go.sum pins their sources. Builds are kept by the content of that folder. A
-Go that is older than go.mod asks for fetches the right one as a module; that takes Go 1.21.
+A folder with go.mod and go.sum pins their sources. Builds are kept by the content of that folder.
 """
 
 from __future__ import annotations
@@ -10,7 +9,6 @@ import fcntl
 import hashlib
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -22,7 +20,6 @@ from pathlib import Path
 _PARALLEL = "2"
 # Debuggers have no use for these programs: without their tables the compiler writes a third less.
 _COMPILER_FLAGS = "all=-dwarf=false"
-_FIRST_GO_THAT_FETCHES_OTHERS = (1, 21)
 _DOWNLOAD_S = 300
 
 
@@ -66,10 +63,6 @@ class GoPrograms:
             return (
                 "there is no Go, and no KUBE_BIN_DIR with the programs of Kubernetes 1.30 or later"
             )
-        said = self._go("env", "GOVERSION", local=True).stdout.strip()
-        version = tuple(map(int, re.findall(r"\d+", said)[:2]))
-        if version < _FIRST_GO_THAT_FETCHES_OTHERS:
-            return f"Go is {said}; 1.21 is the first that fetches the one that go.mod asks for"
         try:
             fetched = self._go("mod", "download")
         except subprocess.TimeoutExpired:
@@ -127,10 +120,8 @@ class GoPrograms:
             check=True,
         )
 
-    def _go(self, *argv: str, local: bool = False) -> subprocess.CompletedProcess[str]:
+    def _go(self, *argv: str) -> subprocess.CompletedProcess[str]:
         environment = _environment()
-        if local:
-            environment["GOTOOLCHAIN"] = "local"
         return subprocess.run(
             ["go", *argv],
             cwd=self.module,

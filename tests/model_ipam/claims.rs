@@ -6,7 +6,7 @@
 
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
-use crate::state::{write, Acknowledgement, Addresses, Epochs, Peer, State, Victim};
+use crate::state::{Acknowledgement, Addresses, Epochs, Peer, State, Victim, write};
 
 impl Protocol {
     /// Is `k` asked by `i`, and has it seen what for?

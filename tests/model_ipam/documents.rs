@@ -2,7 +2,7 @@
 
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
-use crate::state::{write, Addresses, Grant, Peer, PEERS};
+use crate::state::{Addresses, Grant, PEERS, Peer, write};
 
 impl Protocol {
     /// Lives of `k` before this one are over, as far as the peer knows.

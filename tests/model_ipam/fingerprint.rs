@@ -4,7 +4,7 @@
 //! all fields, so the compiler rejects a new field that is missing here.
 
 use crate::gossip::Cluster;
-use crate::state::{Document, Grant, Image, Peer, State, ASIDE, PEERS};
+use crate::state::{ASIDE, Document, Grant, Image, PEERS, Peer, State};
 use std::hash::{Hash, Hasher};
 
 /// Equal for states that differ in nothing that a step depends on. Of versions and of the numbers

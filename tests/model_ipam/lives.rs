@@ -5,7 +5,7 @@
 
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
-use crate::state::{write, Document, Peer, Record, State, Victim, ASIDE};
+use crate::state::{ASIDE, Document, Peer, Record, State, Victim, write};
 
 impl Protocol {
     /// Is there a life of the peer that no fence has ended?

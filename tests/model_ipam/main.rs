@@ -20,7 +20,7 @@ mod walks;
 use fingerprint::fingerprint;
 use gossip::Cluster;
 use protocol::Protocol;
-use reduction::{all_moves, necessary_moves, Moves};
+use reduction::{Moves, all_moves, necessary_moves};
 use scopes::{Defect, Scope};
 use search::{Outcome, Search};
 use state::State;

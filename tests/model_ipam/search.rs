@@ -1,6 +1,6 @@
 //! Visits the states of one scope, breadth first.
 
-use crate::fingerprint::{fingerprint, Plain};
+use crate::fingerprint::{Plain, fingerprint};
 use crate::gossip::{Cluster, Published};
 use crate::protocol::Protocol;
 use crate::reduction::Moves;

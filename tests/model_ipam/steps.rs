@@ -3,7 +3,7 @@
 use crate::gossip::Published;
 use crate::protocol::Protocol;
 use crate::scopes::Defect;
-use crate::state::{bits, Addresses, Image, State, Victim};
+use crate::state::{Addresses, Image, State, Victim, bits};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Step {

@@ -10,7 +10,7 @@ use crate::reduction::all_steps;
 use crate::scopes::{Defect, Scope};
 use crate::search::Outcome;
 use crate::steps::Step;
-use std::mem::{discriminant, Discriminant};
+use std::mem::{Discriminant, discriminant};
 use std::time::Instant;
 
 /// Messages may repeat without end, so a history is cut off after this many steps.

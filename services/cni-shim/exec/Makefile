@@ -1,7 +1,8 @@
 # The one recipe of the host executable: static, so that it runs on any host of its architecture.
 CC ?= cc
+C_STANDARD ?= c23
 CFLAGS ?= -O2
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror)
+STRICT := -std=$(C_STANDARD) -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror)
 
 build/weave-net: weave-net.c Makefile
 	@mkdir -p build

@@ -285,7 +285,7 @@ int main(int argc, char **argv) {
         return 0;
     }
 
-    struct header head = {"WVCN", htons(1), 0, {htonl((uint32_t)env), htonl((uint32_t)input)}};
+    struct header head = {{'W', 'V', 'C', 'N'}, htons(1), 0, {htonl((uint32_t)env), htonl((uint32_t)input)}};
     memcpy(frame, &head, HEADER);
     size_t length = HEADER + env + (size_t)input;
     int is_status = !strcmp(command, "STATUS"), is_del = !strcmp(command, "DEL");

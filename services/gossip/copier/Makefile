@@ -1,7 +1,8 @@
 # The loop that copies datagrams between WireGuard and TCP: a library that the process for TCP paths loads.
 CC ?= cc
+C_STANDARD ?= c23
 CFLAGS ?= -O2
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
+STRICT := -std=$(C_STANDARD) -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
 SOURCES := copier.c connection.c tls.c queue.c framing.c
 
 build/copier.so: $(SOURCES) connection.h tls.h queue.h framing.h Makefile

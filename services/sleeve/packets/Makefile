@@ -1,8 +1,9 @@
 # The loops that carry packets: a library that the sleeve process loads.
 CC ?= cc
+C_STANDARD ?= c23
 # Checksums take half as long as with -O2. The other flags save the calls of small functions in other files.
 CFLAGS ?= -O3 -flto -fno-semantic-interposition
-STRICT := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
+STRICT := -std=$(C_STANDARD) -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
 SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c former.c handshake.c ip.c split.c merge.c envelope.c outgoing.c incoming.c pace.c loop.c
 HEADERS := device.h table.h held.h waiting.h cipher.h former.h handshake.h ip.h split.h merge.h envelope.h pace.h loop.h
 LIBRARIES := -lcrypto -pthread

@@ -2,7 +2,7 @@
 // its staging modules on their own under v0; the replace lines give each the version that belongs to it.
 module weave-net/tests/k8s/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	helm.sh/helm/v3/cmd/helm

@@ -1,7 +1,7 @@
 // kind for tests/kind. The module also has the entry point and the units of the node image.
 module weave-net/tests/kind/tools
 
-go 1.24.0
+go 1.27.0
 
 tool sigs.k8s.io/kind
 

@@ -1,7 +1,7 @@
 // The second implementation of WireGuard, which the tests speak to.
 module weave-net/services/sleeve/tests/wireguard_go
 
-go 1.23.1
+go 1.27.0
 
 require golang.zx2c4.com/wireguard v0.0.0-20261024220952-b3bc704ef0ee
 

@@ -1,6 +1,6 @@
 module weave-net/tests/k8s/conformance
 
-go 1.26.6
+go 1.27.0
 
 require (
 	github.com/mattfenwick/cyclonus v0.5.6

@@ -1,7 +1,7 @@
 // The program that docs/api.md uses, for its test. Most packages have the versions of tests/k8s/tools.
 module weave-net/tests/lab/grpcurl
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/fullstorydev/grpcurl/cmd/grpcurl
 
