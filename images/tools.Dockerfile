@@ -1,8 +1,10 @@
 # The container of `make demo` and `make test`: a Debian with what TASK installs. scripts/here-or-in-container adds the sources.
-ARG BASE=docker.io/library/debian:bookworm-slim
+ARG BASE=docker.io/library/python:3.15-slim-bookworm
 
 FROM ${BASE} AS packages
 WORKDIR /src
+# The GCC of Debian 12 knows C23 by this name.
+ENV C_STANDARD=c2x
 COPY scripts/install-debian-packages scripts/find-python scripts/make-venv scripts/
 COPY scripts/no-services scripts/no-services
 RUN scripts/install-debian-packages demo

@@ -1,5 +1,5 @@
 # ruff: noqa: INP001
-"""Lets asyncio run where AppArmor refuses Unix sockets. Each Python of the image imports this.
+"""Lets asyncio run where AppArmor refuses Unix sockets. Each Python of the image calls `install`.
 
 From Linux 6.17, the default profile of older container runtimes can refuse them. Our Jobs, the web
 UI and the test pod need only the pair of sockets that wakes an event loop. With a pair on the
@@ -32,4 +32,6 @@ def _pair(*arguments: int, **named: int) -> tuple[socket.socket, socket.socket]:
             far.close()
 
 
-socket.socketpair = _pair  # type: ignore[assignment]
+def install() -> None:
+    """Replaces `socket.socketpair`."""
+    socket.socketpair = _pair  # type: ignore[assignment]

@@ -67,11 +67,11 @@ jobs:
           # The version of a build counts the commits.
           fetch-depth: 0
       - run: command -v kubectl || brew install kubernetes-cli
-      - run: pipx install .
+      - run: pipx install --python 3.15 --fetch-missing-python .
       - run: kubectl weave --version
       # The package has no fakes, so the tests get an editable install. conftest.py needs Linux.
       - run: |
-          python -m venv build/venv
+          pipx run uv venv --seed build/venv
           # shellcheck disable=SC1090
           source build/venv/*/activate
           python -m pip install --editable . pytest pytest-asyncio pytest-timeout

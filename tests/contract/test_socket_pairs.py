@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 IMAGES = Path(__file__).parents[2] / "images"
+INSTALL = "import weave_socket_pairs; weave_socket_pairs.install()"
 PROGRAM = """
 import asyncio, signal, socket, sys
 
@@ -36,10 +37,10 @@ def run(program):
 
 def test_threads_and_signals_wake_an_event_loop_without_unix_sockets():
     assert "PermissionError" in run(PROGRAM).stderr
-    assert run(f"import weave_socket_pairs{PROGRAM}").stdout == "woken\n"
+    assert run(INSTALL + PROGRAM).stdout == "woken\n"
 
 
 def test_pair_stays_a_unix_one_where_that_is_allowed():
-    program = "import socket, weave_socket_pairs; print(socket.socketpair()[0].family.name)"
+    program = f"{INSTALL}; import socket; print(socket.socketpair()[0].family.name)"
 
     assert run(program).stdout == "AF_UNIX\n"

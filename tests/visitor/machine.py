@@ -1,4 +1,4 @@
-"""A visitor's machine: a bare Debian in namespaces of its own, with a user and a clone.
+"""A visitor's machine: a bare Debian in namespaces of its own, with Python, a user and a clone.
 
 Its package clients reach the same registries as those of this machine. It reaches no image
 registry, so `BASES` names assembled base images.
@@ -20,7 +20,7 @@ from weave_lab import cgroups
 USER = "visitor"
 CLONE = f"/home/{USER}/weave-net"
 BASES = {
-    "BASE": "localhost/base:debian",
+    "BASE": "localhost/base:python",
     "GO_BASE": "localhost/base:go",
     # pip needs the CA certificates of this machine.
     "TOOLS_BASE": "localhost/base:go",
@@ -46,6 +46,7 @@ class Machine:
             "PATH": f"/usr/sbin:/sbin:{_PATH}" if is_root else _PATH,
             "HOME": "/root" if is_root else f"/home/{user}",
             "LANG": "C.UTF-8",
+            "C_STANDARD": "c2x",
         } | variables
         return [
             *("nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--ipc"),
@@ -122,7 +123,7 @@ def machine(release):
 
 def _unpack(release, root):
     root.mkdir()
-    subprocess.run(["tar", "-xf", assembled("debian", release), "-C", root], check=True)
+    subprocess.run(["tar", "-xf", assembled("python", release), "-C", root], check=True)
     (root / "etc/resolv.conf").write_text("nameserver 10.0.2.3\n")
     (root / "etc/hosts").write_text("127.0.0.1 localhost visitor\n::1 localhost\n")
     if Path("/", _CERTIFICATES).is_dir():

@@ -41,7 +41,7 @@ def test_missing_python_is_named_before_any_install(debian):
 
     done = debian.run("make demo PYTHON=python3.10")
 
-    assert done.stdout.startswith("Python 3.11 or later")
+    assert done.stdout.startswith("Python 3.15 or later")
     assert installed(debian) == before
 
 
