@@ -40,7 +40,7 @@ help: ## List the targets
 	@printf '\nOthers:\n'
 	@$(DESCRIBED) | grep -v $(foreach target,$(DAILY),-e '^  $(target) ') | sort
 
-setup: ## Install what is missing: Python (as root), the locked tools, our packages
+setup: ## Install what is missing: the locked tools, our packages
 	@scripts/install-debian-packages python git
 	@scripts/make-venv dev own
 	@mkdir -p build
@@ -281,7 +281,7 @@ compare-fast-path: system build ## Compare the fast path with the normal path: 1
 
 model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=20 adds the large scopes, with this many states at most
 	mkdir -p build
-	rustc --edition 2021 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
+	rustc --edition 2024 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
 	build/model $(MILLIONS)
 
 $(DOCS_TOOLS)/.installed: | setup

@@ -86,7 +86,6 @@ def sim_seeds(config: pytest.Config) -> list[int]:
     return [*FIXED_SIM_SEEDS, *(fresh.randrange(1 << 32) for _ in range(count))]
 
 
-# First, because xdist reads the groups in this very hook.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Keeps tests in one worker that would meet otherwise: see _group."""
@@ -112,7 +111,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
             f"run them as root or leave them out with: -m 'not {marker}'",
             pytrace=False,
         )
-    if "PYTEST_XDIST_WORKER" in os.environ and not item.nodeid.endswith(f"@{_group(item)}"):
+    if "PYTEST_XDIST_WORKER" in os.environ and not item.config.getoption("loadgroup", False):
         pytest.fail(
             f"Tests marked `{marker}` of one module must run one by one; "
             "with -n, xdist keeps them on one worker only with: --dist loadgroup",
@@ -134,6 +133,5 @@ def _group(item: pytest.Item) -> str | None:
     if chosen := item.get_closest_marker("xdist_group"):
         return str(chosen.args[0])
     if item.get_closest_marker("own_lab"):
-        # xdist finds no group in a name with brackets.
-        return f"lab {item.name}".replace("[", " ").replace("]", "")
+        return f"lab {item.name}"
     return f"lab {item.path.stem}"

@@ -111,7 +111,7 @@ def _plain(options: Declared, root: Path) -> dict[str, list[_Option]]:
 def _compare_default(item: _Option, values: Any) -> None:
     try:
         value = reduce(getitem, _path(item), values)
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise Contradiction(f"values.yaml lacks {item.spec.chart}: add it with a comment") from None
     text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
     if text and item.read([text], "values.yaml") != item.default:

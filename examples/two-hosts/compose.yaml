@@ -3,7 +3,7 @@
 name: shop
 
 x-app: &app
-  image: python:3.11-slim
+  image: python:3.15-slim
   volumes: [".:/app:ro"]
   restart: unless-stopped
   stop_signal: SIGINT

@@ -29,7 +29,7 @@ _TCP_THIN_LINEAR_TIMEOUTS = 16
 @dataclass(eq=False)
 class _Connection:
     socket: socket.socket
-    client: "Client"
+    client: Client
     # Rounds since the last answer.
     waited: int = 0
 

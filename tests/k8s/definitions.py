@@ -12,7 +12,7 @@ def wait_until_served(cluster, names):
     def can_list():
         try:
             cluster.kubectl("get", ",".join(names))
-        except (ClusterError, subprocess.CalledProcessError):
+        except ClusterError, subprocess.CalledProcessError:
             return False
         return True
 

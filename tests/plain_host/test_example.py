@@ -26,7 +26,7 @@ cd /; files() {{ realpath {0}; ldd {0} | grep -o '/[^ ]*'; }}
 tar ch --exclude __pycache__ --exclude 'config-3*' $(files) {0} {1} | docker import - {2}
 """
 IMAGES = [
-    ("/usr/bin/python3", "/usr/lib/python3.11", "python:3.11-slim"),
+    ("/usr/bin/python3", "/usr/lib/python3.11", "python:3.15-slim"),
     ("/usr/bin/redis-server", "", "redis:7"),
 ]
 CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 2)"
@@ -42,6 +42,11 @@ def wheel_of(commit, folder):
     run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", cwd=folder)
     (path,) = folder.glob("dist/*.whl")
     return path
+
+
+def install(venv, wheel, python=sys.executable):
+    run(python, "-m", "venv", "--clear", venv)
+    run(venv / "bin/pip", "install", "-q", wheel)
 
 
 def type_block(number, one, two):
@@ -95,10 +100,9 @@ def pair(tmp_path):
 
         def prepare(host):
             venv = tmp_path / host.node.name
-            run("/usr/bin/python3", "-m", "venv", venv)
-            run(venv / "bin/pip", "install", "-q", old)
+            install(venv, old, "/usr/bin/python3")
             host.use(venv)
-            host.upgrade = lambda: run(venv / "bin/pip", "install", "-q", new)
+            host.upgrade = lambda: install(venv, new)
             engines.Docker(host.node, "bookworm" if host is one else "forky").enable()
             engines.install_compose(host.node)
             host.sh(f"printf '{one.address} host1\\n{two.address} host2\\n' >/run/hosts")

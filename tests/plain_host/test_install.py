@@ -28,8 +28,8 @@ def run(*argv, cwd="/", **variables):
     return subprocess.check_output(argv, cwd=cwd, env=os.environ | variables, text=True).strip()
 
 
-def install(venv, *words, python=sys.executable, **variables):
-    run(python, "-m", "venv", venv)
+def install(venv, *words, **variables):
+    run(sys.executable, "-m", "venv", venv)
     run(venv / "bin/pip", "install", "-q", *words, **variables)
 
 
@@ -90,25 +90,6 @@ def test_install_from_git(clone, venv):
 
 def test_wheel_with_the_lowest_dependencies(clone, wheel, venv):
     install(venv, wheel, *(f"{name}=={version}" for name, version in LOWEST.items()))
-
-    assert_two_hosts_work(venv, clone)
-
-
-@pytest.mark.parametrize("version", ["3.12", "3.13", "3.14"])
-def test_wheel_with_a_later_python(clone, wheel, venv, version):
-    base = venv.with_name("python")
-    run(
-        "micromamba",
-        "create",
-        "-qy",
-        "-p",
-        base,
-        "-c",
-        "conda-forge",
-        "--override-channels",
-        f"python={version}",
-    )
-    install(venv, wheel, python=base / "bin/python")
 
     assert_two_hosts_work(venv, clone)
 

@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -26,7 +27,7 @@ def prepare(host):
     # pip needs the machine's network and resolver. It writes to the node's own /opt.
     script = [
         "cat >/run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf",
-        f"cd {ROOT}; PATH=/usr/bin:$PATH",
+        f"cd {ROOT}; PATH={sys.base_prefix}/bin:$PATH",
         *(line for line, where in steps() if where == "both"),
     ]
     argv = ["nsenter", f"--target={host.node.holder.pid}", "-m", "unshare", "-m", "sh", "-ec"]

@@ -23,7 +23,7 @@ RETRY_S, REKEY_S, REJECT_S = 5, 120, 180
 class Device:
     """A WireGuard device. The collections are by the key of a peer."""
 
-    host: "Host"
+    host: Host
     key: bytes = b""
     port: int = 0
     peers: dict = field(default_factory=dict)

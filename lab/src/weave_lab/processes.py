@@ -170,7 +170,7 @@ def _start_ticks(pid: int) -> int | None:
     """Field 22 of /proc/<pid>/stat. None for zombies and processes that are gone."""
     try:
         stat = (_PROC / str(pid) / "stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     # The second field is the name in parentheses. It may contain any characters, even parentheses.
     fields = stat.rpartition(")")[2].split()

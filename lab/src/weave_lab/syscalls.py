@@ -1,4 +1,4 @@
-"""System calls that Python 3.11 lacks, or a Python for old systems, such as conda's."""
+"""System calls that Python lacks, or a Python for old systems, such as conda's."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ class Script:
     async def sleep(self, seconds: float) -> None:
         self.sleeps.append(seconds)
 
-    def follow(self) -> AsyncGenerator[State[str, int], None]:
+    def follow(self) -> AsyncGenerator[State[str, int]]:
         return follow("toys", self.open, WatchRequest(), lambda event: event, sleep=self.sleep)
 
 

@@ -18,7 +18,7 @@ def table() -> Table[str, int]:
     return table
 
 
-async def until_synced(events: AsyncGenerator[Any, None]) -> list[Any]:
+async def until_synced(events: AsyncGenerator[Any]) -> list[Any]:
     """Reads one consistent state without its Synced event."""
     seen: list[Any] = []
     async with asyncio.timeout(5):
@@ -29,7 +29,7 @@ async def until_synced(events: AsyncGenerator[Any, None]) -> list[Any]:
     raise AssertionError("the subscription ended")
 
 
-async def has_nothing(events: AsyncGenerator[Any, None]) -> bool:
+async def has_nothing(events: AsyncGenerator[Any]) -> bool:
     """Whether no event is ready after all other tasks have run."""
     task = asyncio.ensure_future(anext(events))
     for _ in range(10):

@@ -52,7 +52,7 @@ class Rig:
         # gossip's answer for each peer. For others it never answers.
         self.tcp = dict.fromkeys((B, C), TcpPath(40000))
         self.effects = []
-        blocks = tuple(map(OwnedBlock, map(Prefix.parse, _BLOCKS), (name, B, C)))
+        blocks = tuple(map(OwnedBlock, map(Prefix.parse, _BLOCKS), (name, B, C), strict=False))
         self.tell(
             peers=(Peer(B, (AT_B,)), Peer(C, (AT_C,))),
             present=frozenset({B, C}),

@@ -60,7 +60,7 @@ ABSENT = Way(Contact.UP, is_absent=True)
 
 def inputs(settings=None, universes=(V4,)):
     quarters = [quarter for half in V4.halves() for quarter in half.halves()]
-    ring = RingView(V4, tuple(map(OwnedBlock, quarters, NAMES)))
+    ring = RingView(V4, tuple(map(OwnedBlock, quarters, NAMES, strict=False)))
     options = Options(SELF, (UNDERLAY,), 1450, universes, settings or Settings(egress=ENTRIES))
     peers = [Peer(name, (Prefix.parse(f"10.99.0.{n}"),)) for n, name in enumerate(NAMES[1:], 2)]
     rings = {Family.IPV4: ring} if len(universes) == 1 else None

@@ -115,7 +115,7 @@ def test_own_reach_has_a_limited_size_when_many_peers_are_silent() -> None:
 def test_adopt_returns_the_paths_found_in_the_kernel() -> None:
     universe = Prefix.parse("10.32.0.0/14")
     blocks = [quarter for half in universe.halves() for quarter in half.halves()]
-    ring = RingView(universe, tuple(map(OwnedBlock, blocks, (A, B, C, D))))
+    ring = RingView(universe, tuple(map(OwnedBlock, blocks, (A, B, C, D), strict=False)))
     peers = [Peer(n, (Prefix.parse(f"10.99.0.{i}"),)) for i, n in enumerate((A, B, C, D), 1)]
     by_b, by_d = peers[1].underlay[0], naming.tunnel_link_local(D)
     found = [

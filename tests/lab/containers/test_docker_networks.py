@@ -51,7 +51,7 @@ CREATE = "docker network create -d weavemesh --ipam-driver weavemesh"
 @contextlib.contextmanager
 def two_releases(name):
     with plain_hosts(name, IPALLOC_DEFAULT_SUBNET=DEFAULT) as lab:
-        started = list(map(Docker, lab.nodes(), ("bookworm", "forky")))
+        started = list(map(Docker, lab.nodes(), ("bookworm", "forky"), strict=False))
         for daemon in started:
             daemon.start()
         yield started

@@ -71,10 +71,10 @@ def assert_isolated(containers, sockets, send):
             send(each, bytes([number]))
         for found, each in zip(heard, sockets, strict=True):
             found.update(each.heard())
-        return all(map(set.issubset, expected, heard))
+        return all(map(set.issubset, expected, heard, strict=False))
 
     for _ in range(3):
-        heard[:] = map(set.difference, heard, expected)
+        heard[:] = map(set.difference, heard, expected, strict=False)
         wait_until(is_complete, state=lambda: heard)
 
     assert heard == expected

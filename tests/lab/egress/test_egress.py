@@ -62,7 +62,7 @@ def test_pod_has_the_address_from_its_first_packet(lab, capture, node):
     assert tuple(seen_as(pod, each, socket.SOCK_DGRAM) for each in SERVER) == FIRST
     assert both(pod) == FIRST
     assert all(egress_lab.exchanges_large(pod, each) for each in SERVER)
-    assert tuple(map(in_fragments, [pod, pod], SERVER)) == FIRST
+    assert tuple(map(in_fragments, [pod, pod], SERVER, strict=False)) == FIRST
     assert capture.take() == set(FIRST)
 
 

@@ -48,8 +48,8 @@ COMPARISON = re.compile(r" (==|>|<) ")
 def lab() -> Iterator[Lab]:
     spec = LabSpec(name="t-monitoring", nodes=2, host="kubernetes", environment=ENVIRONMENT)
     with lab_with_npc(spec) as made:
-        for name, annotations in (("shop", {}), ("staged", STAGED)):
-            metadata = {"namespace": "default", "name": name, "annotations": annotations}
+        for name, notes in (("shop", {}), ("staged", STAGED)):
+            metadata = {"namespace": "default", "name": name, "annotations": notes}
             selector = {"podSelector": {"matchLabels": {"app": name}}}
             policy = {"metadata": metadata, "spec": {**selector, "ingress": [{"from": [selector]}]}}
             request(made.node("n1"), "POST", POLICIES, policy)

@@ -42,7 +42,7 @@ def attach(node: Node, words: Sequence[str], interface: str) -> str:
         _refuse_other_subnets(node, request.key)
         with errors_of("cni-shim"):
             answer = node.cni.Attach(request, timeout=ATTACH_TIMEOUT_S)
-    except (ServiceError, Failure):
+    except ServiceError, Failure:
         _let_go_unless_used(node, sandbox)
         raise
     return " ".join(answer.addresses)

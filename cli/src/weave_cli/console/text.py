@@ -60,6 +60,8 @@ class Columns:
         """The next rows. All have the same number of cells."""
         cells = [[printable(cell) for cell in row] for row in rows]
         for row in cells:
-            self._widths = list(map(max, map(len, row), self._widths or map(len, row)))
+            self._widths = list(
+                map(max, map(len, row), self._widths or map(len, row), strict=False)
+            )
         for row in cells:
-            yield "  ".join(map(str.ljust, row, self._widths)).rstrip()
+            yield "  ".join(map(str.ljust, row, self._widths, strict=False)).rstrip()

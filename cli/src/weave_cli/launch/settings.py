@@ -50,7 +50,7 @@ def load(path: Path = FILE) -> dict[str, Any]:
         return {**json.loads(path.read_bytes())}
     except FileNotFoundError:
         return {}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise Failure(f"{path} is damaged: repair or delete it") from None
 
 

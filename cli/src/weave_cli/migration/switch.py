@@ -205,7 +205,7 @@ class Switch:
         try:
             namespace, kind, name = owner.split("/")
             found = self._kubectl.objects(kind, namespace, name)
-        except (Unusable, ValueError):
+        except Unusable, ValueError:
             return before
         if found:
             return drain.still_wanted(found[0], before)

@@ -7,7 +7,7 @@ import logging
 import random
 from collections.abc import Callable, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from weave.cni.v1 import cni_pb2
 from weave.router.v1 import router_pb2
@@ -239,9 +239,8 @@ class Migration:
             await self._api.request("PATCH", f"{_NODES}/{self._node}", patch, kind=kind)
 
     async def _step(self, step: cni_pb2.MigrationStep.ValueType) -> cni_pb2.MigrateResponse:
-        state: cni_pb2.MigrateResponse
         state = await self._call("cni", "Migrate", cni_pb2.MigrateRequest(step=step))
-        return state
+        return cast("cni_pb2.MigrateResponse", state)
 
     async def _call(self, service: str, method: str, request: object) -> Any:
         with errors_of(service):

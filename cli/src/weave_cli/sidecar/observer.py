@@ -105,7 +105,7 @@ async def _readiness(service: str, port: int) -> tuple[str, str]:
     try:
         async with asyncio.timeout(_TIMEOUT_S), fetch("127.0.0.1", port, "/readyz") as response:
             page = await response.read_all(_MAX_PAGE_BYTES)
-    except (OSError, TimeoutError, HttpError):
+    except OSError, TimeoutError, HttpError:
         return f"{service} does not answer", ""
     first, *others = page.decode(errors="replace").splitlines() or [f"{service} is not ready"]
     warnings = [line.removeprefix(_WARNING) for line in others if line.startswith(_WARNING)]

@@ -151,7 +151,7 @@ def _expiry(credential: bytes) -> float:
     try:
         status = json.loads(credential)["status"]
         return datetime.fromisoformat(status["expirationTimestamp"]).timestamp()
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return math.inf
 
 
@@ -168,5 +168,5 @@ def user_of(config: str, context: str, user: str) -> tuple[str, dict[str, Any]]:
         contexts = {each["name"]: each["context"] for each in found["contexts"] or ()}
         name = user or contexts[context or found["current-context"]]["user"]
         return name, {each["name"]: each["user"] for each in found["users"]}[name]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return "", {}

@@ -15,7 +15,7 @@ _PAUSE_S = 5.0
 
 async def cluster_flows(
     access: Access, hosts: Callable[[], Collection[str]]
-) -> AsyncGenerator[Flows, None]:
+) -> AsyncGenerator[Flows]:
     """`hosts` gives the current addresses of the nodes. A node that does not answer is missing."""
     found: asyncio.Queue[Flows] = asyncio.Queue(maxsize=1)
     running: dict[str, asyncio.Task[None]] = {}

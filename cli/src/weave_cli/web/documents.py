@@ -90,7 +90,7 @@ class Follower:
                 else:
                     self._counts[peer] = len(_read_pods(payload))
                     self._pods[peer] = payload
-            except (DecodeError, msgspec.DecodeError, RecursionError, ValueError, zlib.error):
+            except DecodeError, msgspec.DecodeError, RecursionError, ValueError, zlib.error:
                 # A newer release may write it in another way. npc and router report it.
                 continue
 

@@ -302,7 +302,7 @@ class ApiClient:
                 if connection:
                     try:
                         response = await send(*connection, method, path, headers, payload)
-                    except (OSError, HttpError):
+                    except OSError, HttpError:
                         # The server may have closed it just now. Only a read is safe to repeat.
                         if method != "GET":
                             raise

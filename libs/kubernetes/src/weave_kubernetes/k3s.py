@@ -63,7 +63,7 @@ def start_of(node: Object) -> Start | None:
     try:
         words = [str(word) for word in json.loads(annotations[_ARGUMENTS])]
         folder = json.loads(annotations.get(_VARIABLES, "{}")).get("K3S_DATA_DIR", "")
-    except (KeyError, ValueError, TypeError, AttributeError):
+    except KeyError, ValueError, TypeError, AttributeError:
         return None
     # Some releases set the variable themselves, to the folder of their programs.
     flags = [("data-dir", str(folder).partition("/data/")[0])] if folder else []

@@ -65,7 +65,7 @@ class SettingsFollower:
         try:
             async with asyncio.timeout(_PATIENCE_S):
                 await self._mirror.read_list()
-        except (TimeoutError, ApiAway, ApiRefused):
+        except TimeoutError, ApiAway, ApiRefused:
             self._keep()
 
     async def run(self) -> None:

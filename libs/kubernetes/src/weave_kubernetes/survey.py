@@ -260,6 +260,6 @@ def _yaml(text: str | None) -> dict[str, Any]:
 
     try:
         found = yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         return {}
     return found if isinstance(found, dict) else {}

@@ -3,7 +3,7 @@
 import os
 import sys
 
-# gRPC reads this when it is imported. Without its event engine, half as many threads wake up for a
-# call. Later versions print an error for these names. importlib.metadata would cost megabytes.
-if any(os.access(f"{each}/grpcio-1.85.1.dist-info", os.F_OK) for each in sys.path):
-    os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
+# gRPC reads this when it is imported. Without its event engine, a third fewer threads wake for a
+# call. Later versions print an error for this name. importlib.metadata would cost megabytes.
+if any(os.access(f"{each}/grpcio-1.86.1.dist-info", os.F_OK) for each in sys.path):
+    os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client")

@@ -149,7 +149,7 @@ async def _write(writer: asyncio.StreamWriter, answer: Answer) -> bool:
         writer.write(encode_answer(answer))
         async with asyncio.timeout(WRITE_S):
             await writer.drain()
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     return True
 

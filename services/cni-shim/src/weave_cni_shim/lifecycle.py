@@ -139,7 +139,7 @@ class Lifecycle:
 def _refuse_own_netns(call: Call) -> None:
     try:
         is_own = os.path.samestat(Path(call.netns).stat(), _OWN_NETNS.stat())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # the router sees the namespaces of the host and reports the error
     if is_own and not call.may_use_own_netns:
         raise CniError(

@@ -81,7 +81,7 @@ def read(path: Path) -> Foreign:
         first = plugins[0] | {key: body[key] for key in ("name", "cniVersion") if key in body}
         types = tuple(str(plugin["type"]) for plugin in plugins)
         return Foreign(path, types, str(body.get("name", "")), json.dumps(first))
-    except (OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return Foreign(path)
 
 

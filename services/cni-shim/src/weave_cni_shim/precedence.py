@@ -65,7 +65,7 @@ def leads_to_us(path: Path) -> bool:
     meta-plugin such as Multus."""
     try:
         words = set(_words(json.loads(path.read_bytes())))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return False
     ours = {NETWORK, host_files.EXECUTABLES[0], host_files.CONFLIST, host_files.EARLY_CONFLIST}
     return any(word.rpartition("/")[2] in ours for word in words)

@@ -68,6 +68,6 @@ def update(path: Path, found: Found, body: Body) -> None:
 def _is_json(content: bytes) -> bool:
     try:
         json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True

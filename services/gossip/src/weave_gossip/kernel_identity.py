@@ -23,6 +23,6 @@ def name_in_kernel(devices: Path = _DEVICES) -> PeerName | None:
             alias = (devices / tunnel / "ifalias").read_text().strip()
             if alias.startswith(_ALIAS):
                 return PeerName.parse(alias.removeprefix(_ALIAS))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
     return None

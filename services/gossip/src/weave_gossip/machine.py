@@ -55,7 +55,7 @@ class Machine:
         """Reads the stored form. Unreadable data gives an unknown machine."""
         try:
             return cls.parse(data)
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             return cls()
 
     @classmethod

@@ -34,7 +34,7 @@ def is_signed(key: bytes, signature: bytes, data: bytes) -> bool:
     """Whether the signature was made with this key. False if `key` is not a valid key."""
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signature, data)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

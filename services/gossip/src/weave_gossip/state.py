@@ -158,7 +158,7 @@ def peek(entries: Mapping[str, bytes]) -> Loaded | None:
     """Only the name and the own documents, after `prepare`. None without a readable name."""
     try:
         name = PeerName(entries[_NAME])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     own = (decode_document(value) for key, value in entries.items() if key.startswith(_OWN))
     return Loaded(name, 0, (), tuple(own), key=b"", is_key_new=False)

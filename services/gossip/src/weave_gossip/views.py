@@ -60,7 +60,7 @@ class Views:
 
     async def watch(
         self, topic: str, token: bytes = b""
-    ) -> AsyncGenerator[Event[DocumentKey, Document], None]:
+    ) -> AsyncGenerator[Event[DocumentKey, Document]]:
         """What `Table.subscribe` yields for the documents of a topic.
 
         Close it with `contextlib.aclosing`. Otherwise the topic stays although it has no documents.

@@ -168,7 +168,7 @@ class Network:
         await self.families()
         try:
             await self._call("ipam", "Allocate", request, _FIRST_TRY_S)
-        except (NotReady, TimedOut):
+        except NotReady, TimedOut:
             claim = ipam_pb2.ClaimRequest(
                 key=request.key, workload=request.workload, addresses=request.requested
             )

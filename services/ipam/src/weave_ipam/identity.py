@@ -72,7 +72,7 @@ def remembered_name(directory: Path) -> PeerName | None:
     """The name of this node at its last start. None: there is none, or it cannot be read."""
     try:
         return PeerName.parse((directory / "peer").read_text().strip())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -49,7 +49,7 @@ def run(router: str, library: str) -> None:
     while True:
         try:
             start(running, *next_device(router, library, running))
-        except (ConnectionError, FileNotFoundError):
+        except ConnectionError, FileNotFoundError:
             # The router is down.
             time.sleep(_RETRY_S)
         except ValueError as error:
@@ -130,6 +130,6 @@ def next_device(router: str, library: str, running: Mapping[str, Running]) -> tu
                     # Its connection was lost, and the carrier has not made a new one yet.
                     raise ValueError(f"{setup.device} is here already")
                 return setup.device, Carrier(router, library, link, setup)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         link.refuse()
         raise

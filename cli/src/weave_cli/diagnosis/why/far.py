@@ -123,7 +123,7 @@ def _answers(
             answer = inspection_pb2.InspectionAnswer.FromString(message.payload)
             if answer.id == question.id:
                 yield message.source, answer
-    except (ServiceError, grpc.RpcError, DecodeError):
+    except ServiceError, grpc.RpcError, DecodeError:
         return
     finally:
         if stream is not None:

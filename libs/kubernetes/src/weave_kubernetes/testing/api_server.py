@@ -136,7 +136,7 @@ class FakeApiServer(ObjectStore):
         try:
             while not self.is_away and await self._serve_request(reader, writer):
                 await writer.drain()
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             pass
         finally:
             self._tasks.discard(task)

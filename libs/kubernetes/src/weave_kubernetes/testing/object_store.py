@@ -66,9 +66,7 @@ class ObjectStore:
             metadata["continue"] = str(start + limit)
         return {"items": found[start : start + limit], "metadata": metadata}
 
-    async def watch(
-        self, folder: str, query: Mapping[str, str]
-    ) -> AsyncGenerator[list[Object], None]:
+    async def watch(self, folder: str, query: Mapping[str, str]) -> AsyncGenerator[list[Object]]:
         """The events after a version: those that are present, then new ones as they happen."""
         seen = int(query["resourceVersion"])
         if seen < self._oldest:

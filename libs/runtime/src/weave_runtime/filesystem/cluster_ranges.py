@@ -102,7 +102,7 @@ def read(run_dir: Path) -> ClusterRanges:
             tuple((name, Prefix.parse(held)) for name, held in content.get("old_pods", ())),
             tuple((node, Prefix.parse(held)) for node, held in content.get("served_pods", ())),
         )
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return ClusterRanges()
 
 

@@ -58,5 +58,5 @@ def read(run_dir: Path) -> Conflists | None:
         content = json.loads((run_dir / NAME).read_bytes())
         others = (Conflist(**each | {"rank": Rank(each["rank"])}) for each in content["others"])
         return Conflists(content["has_ours"], tuple(others))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None

@@ -48,7 +48,7 @@ def is_our_conflist(path: Path) -> bool:
     """Whether this is our conflist, of any release."""
     try:
         return lists_our_plugin(json.loads(path.read_bytes()))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return False
 
 
@@ -59,7 +59,7 @@ def lists_our_plugin(conflist: Any) -> bool:
             entry["type"] == EXECUTABLES[0] and {"ips", "mac"} <= set(entry["capabilities"])
             for entry in conflist["plugins"]
         )
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return False
 
 

@@ -85,7 +85,7 @@ def read(folder: Path, name: str = NAME) -> Settings:
         content = json.loads((folder / name).read_bytes())
         values = {key: text for key, text in content["values"].items() if isinstance(text, str)}
         return Settings(values, int(content["version"]))
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError:
         return Settings()
 
 

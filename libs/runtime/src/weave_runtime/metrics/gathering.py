@@ -68,6 +68,6 @@ async def _page(address: str, path: str) -> str | None:
     try:
         async with asyncio.timeout(_TIMEOUT_S), fetch(host, port, path) as response:
             page = await response.read_all(_MAX_BYTES)
-    except (OSError, TimeoutError, HttpError):
+    except OSError, TimeoutError, HttpError:
         return None
     return page.decode(errors="replace") if response.status == HTTPStatus.OK else ""

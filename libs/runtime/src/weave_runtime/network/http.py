@@ -121,7 +121,7 @@ class PageServer(ABC):
             async with asyncio.timeout(_ANSWER_TIMEOUT_S):
                 writer.write(await self._respond(head))
                 await writer.drain()
-        except (TimeoutError, OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        except TimeoutError, OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
             pass  # the client has closed the connection or sent an invalid request
         finally:
             self._open.pop(writer, None)

@@ -63,6 +63,6 @@ def _histograms(
             bucket_counts=counts,
             explicit_bounds=[bound for bound, _ in buckets if bound < math.inf],
             # Prometheus does not know them, and OTLP does not need them.
-            min=None,  # type: ignore[arg-type]
-            max=None,  # type: ignore[arg-type]
+            min=None,
+            max=None,
         )

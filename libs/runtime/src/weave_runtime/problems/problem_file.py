@@ -46,5 +46,5 @@ def read(folder: Path) -> list[Problem]:
             Problem(**each | {"severity": Severity(each["severity"])})
             for each in json.loads((folder / NAME).read_bytes())
         ]
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return []

@@ -102,7 +102,7 @@ async def follow(
     *,
     sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
     on_link: Callable[[bool], None] = lambda _: None,
-) -> AsyncGenerator[State[K, V], None]:
+) -> AsyncGenerator[State[K, V]]:
     """Follows a watch, also when the producer restarts.
 
     `call` is a method of a stub. `request` gets the resume token before each call. The generator
@@ -161,7 +161,7 @@ class _Link:
 
     async def events(
         self, stream: Stream[M], decode: Callable[[M], Event[K, V] | None]
-    ) -> AsyncGenerator[Event[K, V], None]:
+    ) -> AsyncGenerator[Event[K, V]]:
         reason = "the producer ended the stream"
         try:
             async for message in stream:

@@ -182,7 +182,7 @@ def _number(text: str) -> tuple[Family, int | None]:
     family = Family.IPV6 if is_ipv6 else Family.IPV4
     try:
         return family, int.from_bytes(inet_pton(AF_INET6 if is_ipv6 else AF_INET, text), "big")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return family, None
 
 

@@ -96,7 +96,7 @@ async def send(gossip: GossipAsyncStub, peer: str, topic: str, payload: bytes) -
 
 async def messages(
     gossip: GossipAsyncStub, topic: str
-) -> AsyncGenerator[gossip_pb2.ReceiveResponse, None]:
+) -> AsyncGenerator[gossip_pb2.ReceiveResponse]:
     """Yields the messages of other peers forever. Those that arrive while gossip is down are
     lost. Close it with `contextlib.aclosing`."""
     backoff = Backoff()

@@ -31,7 +31,7 @@ def claim_socket(path: Path) -> None:
         with socket.socket(socket.AF_UNIX) as probe:
             probe.setblocking(False)
             probe.connect(str(path))
-    except (ConnectionRefusedError, FileNotFoundError):
+    except ConnectionRefusedError, FileNotFoundError:
         path.unlink(missing_ok=True)
         return
     except BlockingIOError:

@@ -131,7 +131,7 @@ class Table(Generic[K, V]):
         """Replaces all items. Subscribers see only the difference."""
         self.update(items, [key for key in self._items if key not in items])
 
-    async def subscribe(self, token: bytes = b"") -> AsyncGenerator[Event[K, V], None]:
+    async def subscribe(self, token: bytes = b"") -> AsyncGenerator[Event[K, V]]:
         """Yields the changes since `token` or a snapshot, and then every further change."""
         waker = asyncio.Event()
         self._wakers.add(waker)

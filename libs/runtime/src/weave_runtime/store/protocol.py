@@ -82,7 +82,7 @@ class Store:
             entry = (await _read(backend, _FORMAT_KEY)).get(_FORMAT_KEY, b"0 0")
             try:
                 found = Format(*map(int, entry.split()))
-            except (ValueError, TypeError):
+            except ValueError, TypeError:
                 raise StoreError(f"{backend.name} has an unreadable format, {entry!r}") from None
             if found.oldest_reader > own.version:
                 raise StoreError(

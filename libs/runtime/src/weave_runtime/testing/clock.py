@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,7 @@ class IdleClock:
         # The loop asks its selector for events when it has nothing to do. asyncio offers no other
         # place to learn of that.
         selector: Any = loop._selector  # type: ignore[attr-defined]  # noqa: SLF001
-        self._select = selector.select
+        self._select: Callable[[float], list[Any]] = selector.select
         selector.select = self._wait
         loop.time = lambda: self._now  # type: ignore[method-assign]
 
@@ -57,7 +58,7 @@ class IdleClock:
 
     def _wait(self, timeout: float | None = None) -> list[Any]:
         """Replaces the `select` of the loop's selector."""
-        ready: list[Any] = self._select(0)
+        ready = self._select(0)
         if ready or timeout == 0:
             return ready
         before = _threads()
@@ -82,7 +83,7 @@ def _threads() -> dict[str, list[str]]:
     for task in _TASKS.iterdir():
         try:
             status = (task / "status").read_text()
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             # It has just ended.
             continue
         found[task.name] = _STATE.findall(status) + _SWITCHES.findall(status)

@@ -5,7 +5,7 @@ import warnings
 
 from weave.calls.v1 import calls_pb2 as weave_dot_calls_dot_v1_dot_calls__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

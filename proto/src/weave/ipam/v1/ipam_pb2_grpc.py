@@ -5,7 +5,7 @@ import warnings
 
 from weave.ipam.v1 import ipam_pb2 as weave_dot_ipam_dot_v1_dot_ipam__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

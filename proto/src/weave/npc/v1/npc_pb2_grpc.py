@@ -5,7 +5,7 @@ import warnings
 
 from weave.npc.v1 import npc_pb2 as weave_dot_npc_dot_v1_dot_npc__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -67,7 +67,7 @@ def parse_error(name: str, stdout: bytes, stderr: bytes) -> CniError:
     try:
         raw = json.loads(stdout)
         code, message, details = int(raw["code"]), str(raw["msg"]), str(raw.get("details", ""))
-    except (ValueError, RecursionError, KeyError, TypeError, AttributeError):
+    except ValueError, RecursionError, KeyError, TypeError, AttributeError:
         text = (stdout.strip() or stderr.strip()).decode("utf-8", "replace")[:_TEXT_LIMIT]
         return CniError(Code.INTERNAL, f"{name} failed: {text or 'no reason given'}")
     return CniError(_known(code), f"{name}: {message}", details)

@@ -26,7 +26,7 @@ def parse(content: bytes) -> dict[str, Any] | None:
     try:
         body: dict[str, Any] = json.loads(content)
         entries = body["plugins"]
-    except (ValueError, LookupError, TypeError, RecursionError):
+    except ValueError, LookupError, TypeError, RecursionError:
         return None
     if not isinstance(entries, list):
         return None

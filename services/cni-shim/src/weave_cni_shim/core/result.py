@@ -91,7 +91,7 @@ def addresses_in(result: Mapping[str, Any]) -> frozenset[Prefix]:
     for entry in result.get("ips") or ():
         try:
             found.add(Prefix.host(*parse_address(entry["address"].partition("/")[0])))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             continue
     return frozenset(found)
 

@@ -97,7 +97,7 @@ class ConfigMapCoordination:
         try:
             async with asyncio.timeout(READ_S if self._last_seen is not None else None):
                 found = await self._read()
-        except (_Away, TimeoutError):
+        except _Away, TimeoutError:
             if self._last_seen is None:
                 raise
             return self._last_seen.get(key)

@@ -41,7 +41,7 @@ class Identity:
                 await self._ask()
         except ApiRefused as error:
             log.warning("cannot tell this cluster from others by its namespace: %s", error)
-        except (ApiAway, TimeoutError):
+        except ApiAway, TimeoutError:
             # The list of Nodes logs the outage.
             pass
 

@@ -100,7 +100,7 @@ async def _reach_external(target: Target, host: str) -> tuple[PlainStream, str]:
     try:
         async with asyncio.timeout(_SECOND_TRY_S):
             internal = await reach(target.host, target.port)
-    except (LinkError, TimeoutError):
+    except LinkError, TimeoutError:
         return external, host
     except BaseException:
         external.abort()

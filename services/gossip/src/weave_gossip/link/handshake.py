@@ -232,7 +232,7 @@ async def tell(stream: ByteStream, message: bytes) -> None:
             stream.finish()
             while True:
                 await stream.read_exactly(MAX_GREETING_BYTES)
-    except (OSError, LinkError, asyncio.IncompleteReadError):
+    except OSError, LinkError, asyncio.IncompleteReadError:
         # The other side has closed, or does not answer.
         return
 

@@ -87,7 +87,7 @@ class Process:
             report = read_event(orders)
         except BlockingIOError:
             return
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self._end()
             self._on_end()
         else:

@@ -229,7 +229,7 @@ def _name(query: Message) -> str:
 def _address(query: Message) -> str:
     try:
         return bare(reversename.to_address(query.question[0].name))
-    except (DNSException, ValueError):
+    except DNSException, ValueError:
         return ""
 
 

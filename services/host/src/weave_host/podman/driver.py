@@ -125,7 +125,7 @@ class Podman:
             mac = await self._network.attach(attachment, within)
             self._containers.details[text_of(key)] = Container(aliases=[name, *aliases])
             await self._containers.publish(text_of(key), ports)
-        except (DomainError, OSError):
+        except DomainError, OSError:
             await self._tear_down(call)
             raise
         subnets = [

@@ -48,7 +48,7 @@ def _connect(line: socket.socket, path: str, patience_s: float) -> None:
     while True:
         try:
             return line.connect(path)
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             if time.monotonic() >= deadline:
                 raise
             time.sleep(0.2)

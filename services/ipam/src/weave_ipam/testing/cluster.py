@@ -191,7 +191,7 @@ class IpamNode:
                 await asyncio.sleep(0.02)
         return status
 
-    async def rings(self) -> AsyncGenerator[dict[str, str], None]:
+    async def rings(self) -> AsyncGenerator[dict[str, str]]:
         """Block -> owner, as the router sees it, again at each change."""
         stream = self.stub.WatchRing(ipam_pb2.WatchRingRequest(), timeout=TIMEOUT_S)
         ring: dict[str, str] = {}

@@ -147,7 +147,7 @@ class NodeAddresses:
                 await self._look()
                 await asyncio.sleep(_PAUSE_S)
 
-    async def _mirror(self, watch: AsyncGenerator[State[str, T], None], into: dict[str, T]) -> None:
+    async def _mirror(self, watch: AsyncGenerator[State[str, T]], into: dict[str, T]) -> None:
         async with aclosing(watch) as states:
             async for state in states:
                 into.clear()
@@ -155,7 +155,7 @@ class NodeAddresses:
                 self._stale |= state.changed | state.removed
                 self._changed.set()
 
-    async def _mirror_rings(self, watch: AsyncGenerator[State[str, RingView | None], None]) -> None:
+    async def _mirror_rings(self, watch: AsyncGenerator[State[str, RingView | None]]) -> None:
         async with aclosing(watch) as states:
             async for state in states:
                 before, self._rings = self._rings, dict(state.items)
@@ -242,7 +242,7 @@ def _read_endpoint(document: gossip_pb2.Document) -> tuple[str, tuple[str, ...]]
         found = dict(
             map(address_from_bytes, Endpoint.FromString(document.payload).overlay_addresses)
         )
-    except (DecodeError, ValueError):
+    except DecodeError, ValueError:
         found = {}
     return _place(document), tuple(write_address(Prefix.host(*each)) for each in found.items())
 
@@ -250,5 +250,5 @@ def _read_endpoint(document: gossip_pb2.Document) -> tuple[str, tuple[str, ...]]
 def _read_ring(message: ipam_pb2.RingView) -> tuple[str, RingView | None]:
     try:
         return str(message.family), read_ring(message)
-    except (Invalid, ValueError):
+    except Invalid, ValueError:
         return str(message.family), None

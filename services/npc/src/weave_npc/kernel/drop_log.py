@@ -86,6 +86,6 @@ def _tuple_of(packet: bytes) -> conntrack.Direction | None:
                 length = 8 if number == _FRAGMENT else 8 * (packet[start + 1] + 1)
                 number, start = packet[start], start + length
         ports = struct.unpack_from(">HH", packet, start) if number in _PROTOCOL_NAMES else (0, 0)
-    except (IndexError, struct.error):
+    except IndexError, struct.error:
         return None
     return conntrack.Direction(source, destination, number, *ports)

@@ -132,7 +132,7 @@ def _decode_spans(octets: int, listed: Iterable[dict[int, bytes]]) -> Iterator[S
     edges = sorted(int.from_bytes(_key(each), "big") for each in listed)
     if len(edges) % 2:
         edges.append(1 << 8 * octets)
-    return map(Span, edges[::2], edges[1::2])
+    return map(Span, edges[::2], edges[1::2], strict=False)
 
 
 def _decode(kind: SetKind, attributes: dict[int, bytes]) -> Element:

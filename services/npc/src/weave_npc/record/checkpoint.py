@@ -32,7 +32,7 @@ class Checkpoint:
         """Empty without a readable file."""
         try:
             return msgspec.json.decode((run_dir / NAME).read_bytes(), type=cls)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return cls()
 
     def save(self, run_dir: Path) -> None:

@@ -110,6 +110,6 @@ def decode(content: bytes) -> tuple[Period, int]:
         period, ends = Period(covered=stored.covered, notes=stored.notes), stored.parties
         for row in stored.edges:
             period.ledger.restore(Edge(ends[row[0]], ends[row[1]], *row[2:6]), Counts(*row[6:]))
-    except (zlib.error, msgspec.DecodeError, IndexError):
+    except zlib.error, msgspec.DecodeError, IndexError:
         return Period(), 0
     return period, stored.joined

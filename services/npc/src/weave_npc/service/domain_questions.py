@@ -156,7 +156,7 @@ async def _services(api: ApiClient) -> dict[Prefix, Service] | None:
         async with asyncio.timeout(_LIST_S):
             page = ObjectCodec(_Service, _addressed).page
             found, _ = await api.pages(SERVICES, page, may_be_stale=True)
-    except (TimeoutError, ApiAway, ApiRefused):
+    except TimeoutError, ApiAway, ApiRefused:
         return None
     return {address: service for addresses, service in found for address in addresses}
 

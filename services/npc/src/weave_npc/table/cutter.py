@@ -94,7 +94,7 @@ class Cutter:
                 self._opened = None
                 connections.close()
 
-    async def involving(self, addresses: Collection[Prefix]) -> AsyncGenerator[list[Alike], None]:
+    async def involving(self, addresses: Collection[Prefix]) -> AsyncGenerator[list[Alike]]:
         """The connections that begin or end at these addresses, part by part.
 
         The next part is read while the caller works on one. Raises OSError and NotReady.
@@ -157,7 +157,7 @@ class Cutter:
             log.info("connections judged again", extra=told)
         return True
 
-    async def _due(self, addresses: Collection[Prefix]) -> AsyncGenerator[list[Alike], None]:
+    async def _due(self, addresses: Collection[Prefix]) -> AsyncGenerator[list[Alike]]:
         """The connections of these addresses, and then some of those that were postponed."""
         if addresses:
             async with aclosing(self.involving(addresses)) as parts:

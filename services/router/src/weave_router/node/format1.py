@@ -25,7 +25,7 @@ def changes(entries: Mapping[str, bytes]) -> dict[str, bytes | None]:
         if key.startswith("attachment/"):
             try:
                 converted[key] = _attachment(value)
-            except (DecodeError, ValueError):
+            except DecodeError, ValueError:
                 with suppress(DecodeError):
                     taken.update(AttachmentRecord.FromString(value).attachment.addresses)
     # A release that skipped old records has not removed them with their pods. So a later pod may

@@ -175,7 +175,7 @@ def _listing(document: bytes) -> Listing:
     unpacker = zlib.decompressobj()
     try:
         message = NodePods.FromString(unpacker.decompress(document, _MOST_TEXT_BYTES))
-    except (zlib.error, DecodeError):
+    except zlib.error, DecodeError:
         return Listing({}, is_whole=False)
     pods: dict[Prefix, Hashable] = {
         _address(address): (pod.namespace, pod.name, pod.uid_checksum)

@@ -183,7 +183,7 @@ class Device:
             if isinstance(message, Initiation):
                 return self._settled(list(self._answer(message, address, now)))
             return self._settled(list(self._finish(message, address, now)))
-        except (Forged, Malformed):
+        except Forged, Malformed:
             return []
 
     def _begin(self, member: _Member, now: float) -> Iterator[Effect]:

@@ -48,7 +48,7 @@ class Objections:
         """A damaged value counts as empty."""
         try:
             return cls(**{key: tuple(map(str, texts)) for key, texts in json.loads(value).items()})
-        except (ValueError, TypeError, AttributeError):
+        except ValueError, TypeError, AttributeError:
             return cls()
 
 

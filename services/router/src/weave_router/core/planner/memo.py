@@ -28,7 +28,7 @@ class _Union(Generic[T]):
 
     def of(self, values: ByPeer) -> frozenset[T]:
         before, self._values = self._values or [{}] * len(values), values
-        names = set[PeerName]().union(*map(changed, before, values))
+        names = set[PeerName]().union(*map(changed, before, values, strict=False))
         for name in names:
             self._count(name, values, 1)
             self._count(name, before, -1)

@@ -115,9 +115,9 @@ def _equals(value: bytes) -> bytes:
 
 
 def _load(field: _Field) -> bytes:
-    return expression("payload", big(1, 1), *map(big, (2, 3, 4), field[:3]))
+    return expression("payload", big(1, 1), *map(big, (2, 3, 4), field[:3], strict=False))
 
 
 def _store(field: _Field) -> bytes:
     values = (*field[:3], *field.checksum)
-    return expression("payload", big(5, 1), *map(big, (2, 3, 4, 6, 7, 8), values))
+    return expression("payload", big(5, 1), *map(big, (2, 3, 4, 6, 7, 8), values, strict=False))

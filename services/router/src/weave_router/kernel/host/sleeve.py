@@ -259,7 +259,7 @@ class Sleeves:
             *lines, caller.unread = (caller.unread + content).split(b"\n")
             for line in lines:
                 self._take(link, caller, line)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self._forget(link)
             # A process also ends because its device was deleted, as after a change of the keys.
             self._free_ports()

@@ -27,7 +27,7 @@ OWN_NAMESPACE = "/proc/thread-self/ns/net"
 _CLONE_NEWNET = 0x40000000
 # linux/nsfs.h: the kind of namespace of a file.
 _NS_GET_NSTYPE = 0xB703
-# asm-generic/socket.h. Python 3.11 has no name for it.
+# asm-generic/socket.h. Python has no name for it.
 _SO_NETNS_COOKIE = 71
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _LIBC = ctypes.CDLL(None, use_errno=True)

@@ -113,7 +113,7 @@ class PodLinks:
                 if host is None:
                     return SandboxFound()
                 return namespace.run_inside(sandbox, lambda: sandboxes.inspect(host))
-        except (NoSuchNamespace, Invalid):
+        except NoSuchNamespace, Invalid:
             return None
 
     def repair(self, pod: PodLink, netns_path: str, known: SandboxIdentity | None = None) -> None:
@@ -145,7 +145,7 @@ class PodLinks:
         try:
             with for_pod(f"cannot identify {netns_path}"), open_sandbox(netns_path) as sandbox:
                 return namespace.identify(sandbox)
-        except (NoSuchNamespace, Invalid):
+        except NoSuchNamespace, Invalid:
             return None
 
     def tidy(self, netns_path: str, known: SandboxIdentity | None = None) -> None:
