@@ -70,7 +70,8 @@ def _build(commit, tree):
     _run("mkdir", tree)
     unpack(commit, tree)
     for makefile in tree.glob("services/*/*/Makefile"):
-        _run("make", "-C", makefile.parent)
+        # Today's compiler knows new warnings.
+        _run("make", "-C", makefile.parent, "WERROR=")
     make_interpreter(tree, tree / ".venv")
 
 
