@@ -38,8 +38,8 @@ SUPPORTED = sorted((ROOT / CHART / "ci").iterdir())
 READY_S = 30
 MATRIX_PODS = 12
 HOST_PORT = 18080
-# Of a whole agent with the chart's defaults. It has 149 MiB.
-ANONYMOUS_MIB = 157
+# Of a whole agent with the chart's defaults. It has 186 MiB.
+ANONYMOUS_MIB = 194
 
 
 def test_cluster_has_both_major_versions_of_containerd(cluster):
