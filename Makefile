@@ -146,7 +146,7 @@ test-workloads: system build ## Run ordinary workloads on the reference bridge, 
 test-workloads-debian-kernel: system build ## The same on hosts with a bond or a VLAN, in a virtual machine; needs root
 	scripts/install-debian-packages workloads machine
 	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 \
-		$(PYTEST) -v -p no:cacheprovider --color=no --tb=short tests/workloads/on_debian_kernel.py $(ARGS)
+		$(PYTEST) -v -p no:cacheprovider --color=no --tb=short tests/workloads/on_debian_kernel.py "$(ARGS)"
 
 test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)

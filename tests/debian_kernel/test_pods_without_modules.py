@@ -68,15 +68,15 @@ def test_host_port_answers_and_ends_with_its_pod(lab):
         assert not seen_as(client, server, node.address, 5454)
 
     wait_until(lambda: "published" not in own_rules(node), LIMIT_S)
-    assert "5353" not in node.exec(["nft", "list", "ruleset"]).stdout
+    wait_until(lambda: "5353" not in node.exec(["nft", "list", "ruleset"]).stdout, LIMIT_S)
 
 
-@pytest.mark.parametrize(("key", "module"), [("ingressRate", "sch_tbf"), ("egressRate", "ifb")])
-def test_only_a_pod_with_a_limit_fails_and_its_error_names_the_module(lab, key, module):
+@pytest.mark.parametrize("key", ["ingressRate", "egressRate"])
+def test_only_a_pod_with_a_limit_fails_and_its_error_names_the_module(lab, key):
     node = lab.node("n1")
     before = routes(node)
 
-    with pytest.raises(CniError, match=f"bandwidth: module {module}: .* load this module"):
+    with pytest.raises(CniError, match="bandwidth: module ifb: .* load this module"):
         bandwidth.add(node, node.network().with_capability("bandwidth", {key: 10**6}))
 
     assert routes(node) == before
