@@ -260,7 +260,7 @@ livenessProbe:
 {{- $root := index . 0 }}
 {{- /* What 1,000 nodes add, from `make bench-scale`. */}}
 {{- $nodes := $root.Values.expectedNodes | default 0 }}
-{{- $mib := div (mul $nodes (get (dict "gossip" 24 "ipam" 8 "router" 24 "npc" 48 "weave" 8) (index . 1) | default 0)) 1000 }}
+{{- $mib := div (mul $nodes (get (dict "gossip" 24 "ipam" 8 "router" 24 "npc" 56 "weave" 8) (index . 1) | default 0)) 1000 }}
 {{- $cpu := div (mul $nodes (get (dict "gossip" 10 "router" 50 "npc" 10) (index . 1) | default 0)) 1000 }}
 {{- $default := dict "requests" (dict "cpu" (printf "%dm" (add 20 $cpu)) "memory" (printf "%dMi" (add 48 $mib))) }}
 {{- if eq (index . 1) "remote" }}

@@ -6,7 +6,7 @@ from tests.k8s.rendering import Refused, containers
 
 
 @pytest.mark.parametrize(
-    ("nodes", "cpu", "memory"), [(None, "20m", "48Mi"), (0, "20m", "48Mi"), (5000, "70m", "288Mi")]
+    ("nodes", "cpu", "memory"), [(None, "20m", "48Mi"), (0, "20m", "48Mi"), (5000, "70m", "328Mi")]
 )
 def test_requests_grow_with_the_expected_nodes(nodes: int | None, cpu: str, memory: str) -> None:
     npc = containers({"expectedNodes": nodes})["npc"]
