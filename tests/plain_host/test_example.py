@@ -22,7 +22,7 @@ from weave_lab import engines
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(2400)]
 
 IMAGE = """
-cd /; files() {{ realpath {0}; ldd {0} | grep -o '/[^ ]*'; }}
+cd /; files() {{ realpath {0} /etc/ld.so.cache; ldd {0} | grep -o '/[^ ]*'; }}
 tar ch --exclude __pycache__ --exclude 'config-3*' $(files) {0} {1} | docker import - {2}
 """
 IMAGES = [
