@@ -7,7 +7,7 @@ WORKDIR /src
 ENV C_STANDARD=c2x
 COPY scripts/install-debian-packages scripts/find-python scripts/make-venv scripts/
 COPY scripts/no-services scripts/no-services
-RUN scripts/install-debian-packages demo
+RUN apt-get update -q && apt-get install -q -y --no-install-recommends ca-certificates && scripts/install-debian-packages demo
 
 # A stage of its own keeps the address of a mirror out of the image's history.
 FROM packages AS venv
