@@ -76,7 +76,7 @@ def test_only_a_pod_with_a_limit_fails_and_its_error_names_the_module(lab, key):
     node = lab.node("n1")
     before = routes(node)
 
-    with pytest.raises(CniError, match="bandwidth: module ifb: .* load this module"):
+    with pytest.raises(CniError, match=r"bandwidth: module ifb: .* load this module"):
         bandwidth.add(node, node.network().with_capability("bandwidth", {key: 10**6}))
 
     assert routes(node) == before

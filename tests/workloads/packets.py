@@ -17,7 +17,7 @@ _OUR_UDP_PORTS = range(6783, 6787)
 # The module `socket` lacks these constants of Linux.
 _UDP_NO_CHECK6_RX, _UDP_SEGMENT = 102, 103
 _TCP_FASTOPEN_CONNECT, _TCPI_OPT_SYN_DATA = 30, 32
-_SOL_MPTCP, _MPTCP_INFO = 284, 1
+_IPPROTO_MPTCP, _SOL_MPTCP, _MPTCP_INFO = 262, 284, 1
 _IPV6_MTU = 24
 _FIN_ACK = 0x11
 
@@ -243,7 +243,7 @@ def fast_open(scene, name):
 @workload("outside", "far")
 def mptcp(scene, name):
     server, _ = target(scene, name)
-    near, far = connect(scene.pod, server, protocol=socket.IPPROTO_MPTCP)
+    near, far = connect(scene.pod, server, protocol=_IPPROTO_MPTCP)
     talk(near, far)
     # This fails after a fallback to plain TCP.
     assert near.getsockopt(_SOL_MPTCP, _MPTCP_INFO, 8)
