@@ -243,6 +243,9 @@ def fast_open(scene, name):
 @workload("outside", "far")
 def mptcp(scene, name):
     server, _ = target(scene, name)
+    # Some kernels begin each namespace with MPTCP off.
+    for end in (scene.pod, server):
+        end.space.set_sysctl("net/mptcp/enabled", "1")
     near, far = connect(scene.pod, server, protocol=_IPPROTO_MPTCP)
     talk(near, far)
     # This fails after a fallback to plain TCP.
