@@ -6,6 +6,8 @@ exec </dev/null
 PATH=$PATH:/usr/local/go/bin
 # A warning of the C compiler is an error only here, because a user's compiler may know new ones.
 export WERROR=1
+# Runners set this, and Hypothesis and other tools then behave differently.
+export CI=true
 logs=build/ci/${0##*/}
 rm -rf "$logs"
 mkdir -p "$logs"
