@@ -60,7 +60,7 @@ RUN apt-get update -q \
  && apt-get install -q -y --no-install-recommends ca-certificates libssl3 libnftables1 libbpf1 iptables \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
-      /var/lib/dpkg/*-old
+      /var/lib/dpkg/*-old /usr/local/bin/pip* /usr/local/lib/python3.15/site-packages/pip*
 COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve images/finish-migration \
      images/cleanup /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the

@@ -200,7 +200,7 @@ def test_runtime_that_calls_status_is_offered_it(cluster):
 def test_image_has_no_compiler(cluster: Cluster) -> None:
     name = agents(cluster)[0]["metadata"]["name"]
     command = ["exec", "-n", "kube-system", name, "-c", "gossip", "--"]
-    compilers = "ls /usr/bin | grep -E '^(gcc|cc|g[+][+]|make|ld|as|pip3?)$' || true"
+    compilers = "ls /usr/bin /usr/local/bin | grep -E '^(gcc|cc|g[+][+]|make|ld|as|pip3?)$' || true"
 
     assert cluster.kubectl(*command, "sh", "-c", compilers) == ""
 
