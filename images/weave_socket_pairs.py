@@ -34,4 +34,5 @@ def _pair(*arguments: int, **named: int) -> tuple[socket.socket, socket.socket]:
 
 def install() -> None:
     """Replaces `socket.socketpair`."""
+    # mypy refuses a signature other than the original one.
     socket.socketpair = _pair  # type: ignore[assignment]

@@ -19,6 +19,7 @@ class PureContract(Contract):
     allowed_modules = fields.SetField(subfield=fields.ModuleField())
     ignore_imports = fields.SetField(subfield=fields.ImportExpressionField(), required=False)
 
+    # import-linter gives the signature.
     def check(self, graph: ImportGraph, verbose: bool, **_: object) -> ContractCheck:  # noqa: ARG002
         remove_ignored_imports(graph, self.ignore_imports, AlertLevel.ERROR)  # type: ignore[arg-type]
         roots = module_expressions_to_modules(graph, self.pure_modules)  # type: ignore[arg-type]
