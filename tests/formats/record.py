@@ -164,13 +164,12 @@ def npc_and_sleeve():
     }
 
 
-def groups():
+def groups(*joined):
     """The document of a node with members."""
     from weave_router.features.multicast import codec
     from weave_router.features.multicast.core.groups import Document
 
-    address, *joined = map(Prefix.parse, ("10.32.0.9", "239.1.1.1", "ff15::1"))
-    return codec.write(Document(address, tuple(joined))).hex()
+    return codec.write(Document(Prefix.parse("10.32.0.9"), tuple(map(Prefix.parse, joined)))).hex()
 
 
 def egress():
@@ -223,7 +222,8 @@ def record():
         frozen = ROOT / "services/gossip/tests/shell/frozen/protocol-1.json"
         sample["unsigned hello"] = json.loads(frozen.read_text())["hello"]
     if importlib.util.find_spec("weave_router.features.multicast"):
-        sample["groups"] = groups()
+        sample["groups"] = groups("239.1.1.1", "ff15::1")
+        sample["link-local groups"] = groups("ff15::1", "ff02::fb")
     if importlib.util.find_spec("weave_router.features.egress"):
         sample["egress"] = egress()
     if importlib.util.find_spec("weave_host"):

@@ -91,6 +91,14 @@ def test_document_of_multicast_groups(sample):
     assert groups.write(document).hex() == NEWEST["groups"]
 
 
+@each_sample("link-local groups")
+def test_document_with_a_link_local_group(sample):
+    document = groups.read(bytes.fromhex(sample["link-local groups"]))
+
+    assert list(map(str, document.groups)) == ["ff15::1/128", "ff02::fb/128"]
+    assert groups.write(document).hex() == NEWEST["link-local groups"]
+
+
 @each_sample("egress")
 def test_messages_of_egress(sample):
     document = egress.read(bytes.fromhex(sample["egress"]["document"]))

@@ -18,6 +18,7 @@ EACH_PUSH = (
     "plain-vxlan-outside-6784-v4",
     "plain-stray-fin-v4",
     "plain-second-interface-v4",
+    "plain-multicast-mdns-v6",
     "vpn-crawler-outside-v4",
 )
 

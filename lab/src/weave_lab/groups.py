@@ -34,7 +34,6 @@ class GroupSocket(socket.socket):
     """A UDP socket for one group on `eth0`. It sends with the default TTL of 1."""
 
     def __init__(self, place: Place, group: str, port: int = PORT) -> None:
-        self.target = group, port
         family = socket.AF_INET6 if ":" in group else socket.AF_INET
         here, there = socket.socketpair()
         with here, there:
@@ -43,6 +42,8 @@ class GroupSocket(socket.socket):
             index, descriptors, _, _ = socket.recv_fds(here, 16, 1)
         super().__init__(fileno=descriptors[0])
         self._index = struct.pack("i", int(index))
+        # A link-local group of IPv6 needs the interface as its scope.
+        self.target = (group, port, 0, int(index)) if ":" in group else (group, port)
         self.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         set_buffer(self, socket.SO_RCVBUF, 16 << 20)
 

@@ -75,6 +75,7 @@ def test_pod_at_its_limit_keeps_its_groups() -> None:
         ({"groups": [OWN[0].to_bytes()]}, "10.32.0.1/32 is not a group"),
         ({"groups": [P("ff02::1").to_bytes()]}, "not a group"),
         ({"groups": [MANY[0].to_bytes()] * 2049}, "at most 2048"),
+        ({"groups": [b""] * 2048, "link_local_groups": [b""]}, "at most 2048"),
     ],
 )
 def test_bad_document_is_refused(fields: dict[str, Any], text: str) -> None:
@@ -117,13 +118,16 @@ def test_plan_has_no_more_groups_than_peers_accept() -> None:
     assert len(plan.local) == groups.MAX_LOCAL
 
 
-@pytest.mark.parametrize(
-    ("further", "is_unheard"), [("", False), ("ff02::fb", True), ("ff02::fb 224.0.0.251", False)]
-)
-def test_member_is_unheard_with_only_link_local_groups_of_its_programs(further, is_unheard):
-    joined = map(
-        Prefix.parse, f"224.0.0.1 ff01::1 ff02::1 ff02::2 ff02::1:ff00:2 {further}".split()
-    )
-    addresses = Prefix.parse("10.32.0.2"), Prefix.parse("fd00:32::2")
+def test_pod_is_no_member_of_the_groups_of_its_kernel():
+    joined = map(Prefix.parse, ("ff01::1", "ff02::1", "ff02::2", "ff02::1:ff00:2", "ff02::fb"))
 
-    assert groups.member("pod", 1, addresses, joined, None).is_unheard is is_unheard
+    assert groups.member("pod", 1, (P("fd00:32::2"),), joined, None).groups == (P("ff02::fb"),)
+
+
+def test_link_local_groups_are_in_a_field_that_the_last_release_ignores():
+    document = groups.Document(OWN[0], (P("ff15::1"), P("ff02::fb"), P("ff12::8384")))
+
+    payload = codec.write(document)
+
+    assert Groups.FromString(payload).groups == [P("ff15::1").to_bytes()]
+    assert codec.read(payload) == document

@@ -21,7 +21,7 @@ SIZES = (1, 200, 1340, 1362, 1402, 1422, 8000, 65507)
 def new_groups() -> tuple[str, ...]:
     """One of each kind. In a used group, a former leave could arrive after the first datagram."""
     number = next(_NUMBERS)
-    return f"239.1.1.{number}", f"224.0.0.{number}", BROADCAST, f"ff15::{number}"
+    return f"239.1.1.{number}", f"224.0.0.{number}", BROADCAST, f"ff15::{number}", f"ff02::{number}"
 
 
 @contextlib.contextmanager

@@ -76,6 +76,7 @@ def test_members_get_each_datagram_once(source: Pod, pods: list[Pod]) -> None:
     [
         ("224.0.0.251", socket.SOL_IP, 12),
         ("ff15::2", socket.IPPROTO_IPV6, socket.IPV6_RECVHOPLIMIT),
+        ("ff02::fb", socket.IPPROTO_IPV6, socket.IPV6_RECVHOPLIMIT),
     ],
 )
 def test_members_see_the_sender_and_ttl_255(
@@ -90,6 +91,54 @@ def test_members_see_the_sender_and_ttl_255(
             _, [(_, _, ttl)], _, origin = member.recvmsg(1, 64)
             assert struct.unpack("i", ttl) == (255,)
             assert origin[0] in source.addresses
+
+
+def test_any_link_local_source_becomes_the_address_of_the_sender(source, pods):
+    group, made_up = "ff02::1:3", "fe80::bad"
+    shell(source, f"ip address add {made_up}/64 dev eth0 nodad")
+    with GroupSocket(source, group) as sender, joined(group, pods) as members:
+        sender.bind((made_up, 0, *sender.target[2:]))
+        assert_delivery(sender, members)
+        sender.say(b"x")
+        for member in members:
+            member.settimeout(60)
+            assert member.recvfrom(1)[1][0] in source.addresses
+    shell(source, f"ip address delete {made_up}/64 dev eth0")
+
+
+def test_group_of_all_ipv6_nodes_reaches_no_pod(source, pods):
+    with (
+        GroupSocket(source, "ff02::1") as to_all,
+        joined("ff02::1", pods) as everyone,
+        GroupSocket(source, "ff02::99") as sender,
+        joined("ff02::99", pods) as members,
+    ):
+        sender.reach(members)
+        to_all.say(b"x")
+        assert_delivery(sender, members)
+
+        assert not any(any(member.heard()) for member in everyone)
+
+
+def test_member_on_the_host_is_no_sign_of_spoofing(source, pods):
+    """avahi joins its group on each device, and the kernel loops copies back to such a host."""
+    group, nodes = "ff02::98", [pod.node for pod in pods]
+    with contextlib.ExitStack() as stack:
+        sender = stack.enter_context(GroupSocket(source, group))
+        members = stack.enter_context(joined(group, pods))
+        sender.reach(members)
+        hosts = [stack.enter_context(GroupSocket(node, group)) for node in nodes]
+        for node, host in zip(nodes, hosts, strict=True):
+            host.bind(("::", PORT))
+            for index in shell(node, "ip -oneline link | cut -d: -f1").split():
+                request = socket.inet_pton(socket.AF_INET6, group) + struct.pack("i", int(index))
+                host.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, request)
+        before = [dropped(node, "spoofed") for node in nodes]
+
+        assert_delivery(sender, members)
+
+        assert [dropped(node, "spoofed") for node in nodes] == before
+        assert not any(any(host.heard()) for host in hosts)
 
 
 def test_only_nodes_with_members_get_copies(made: Cluster, source: Pod, pods: list[Pod]) -> None:

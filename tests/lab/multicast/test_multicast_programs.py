@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.multicast.members import joined, shell
+from tests.lab.multicast.members import DUAL_STACK, joined, shell
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Pod
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.lab
 
 _AVAHI = """[server]
 host-name=twin
-use-ipv6=no
+use-ipv{off}=no
 enable-dbus=no
 check-response-ttl=yes
 """
@@ -45,7 +45,7 @@ public class Chat {
 @pytest.fixture
 def pods() -> Iterator[list[Pod]]:
     """The end of the lab ends the programs."""
-    with Lab.up(LabSpec(name="t-castapps", nodes=2)) as lab:
+    with Lab.up(LabSpec(name="t-castapps", nodes=2, environment=DUAL_STACK)) as lab:
         made = [node.add_pod("a") for node in lab.nodes()]
         for pod in made:
             shell(pod, "ip link set lo up")
@@ -71,13 +71,14 @@ def test_dds_subscriber_finds_the_publisher(pods: list[Pod]) -> None:
     await_output(pods[0], r"size 4096 total \d{3,} lost 0 ")
 
 
-def test_avahi_notices_that_its_name_is_taken(pods: list[Pod]) -> None:
+@pytest.mark.parametrize(("group", "off"), [("224.0.0.251", 6), ("ff02::fb", 4)])
+def test_avahi_notices_that_its_name_is_taken(pods: list[Pod], group: str, off: int) -> None:
     # The second daemon probes its name at once, and a join takes some time.
-    with joined("224.0.0.251", pods) as members:
+    with joined(group, pods) as members:
         for member in members:
             member.reach(members)
         for pod, name in zip(pods, ("twin", "twin-2"), strict=True):
-            shell(pod, f"echo '{_AVAHI}' >/run/avahi.conf")
+            shell(pod, f"echo '{_AVAHI.format(off=off)}' >/run/avahi.conf")
             start(pod, "avahi-daemon -f /run/avahi.conf --no-drop-root --no-chroot --no-rlimits")
 
             await_output(pod, rf"Host name is {name}\.local")

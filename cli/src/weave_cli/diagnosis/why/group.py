@@ -60,7 +60,7 @@ def _obstacles(case: Case, listed: pb.ListGroupsResponse) -> Iterator[Step]:
     if case.source.place not in (Place.POD, Place.REMOTE_POD):
         yield stops("source", f"{case.source} is not a pod, and only pods can send to groups")
     if not groups.is_carried(case.destination.address):
-        yield stops("group", "link-local IPv6 groups are not carried", "Use one like ff15::1")
+        yield stops("group", "this IPv6 group does not leave a pod", "Use one like ff02::114")
     for problem in case.answers.router.problems if case.answers.router else ():
         if problem.stops_pods or problem.kind == "multicast":
             page = "troubleshooting" if problem.stops_pods else "multicast"

@@ -33,6 +33,7 @@ COMMENTS = {
     (4, 4, 2, 0): ' 1. A document with another version is quarantined.\n',
     (4, 4, 2, 1): ' 4 or 16 bytes: the extra overlay address that takes copies. It counts only if the ring gives it\n to the writer. Empty: multicast is off.\n',
     (4, 4, 2, 2): ' 4 or 16 bytes each, at most 2,048. A reader that cannot serve all leaves out the last ones.\n',
+    (4, 4, 2, 3): ' 16 bytes each: the IPv6 groups with the scope of a link. They count towards the 2,048. Version\n 0.4.0 quarantines a document that has one in `groups`.\n',
     (4, 5): ' Topic "egress", key "": this node\'s part in the option `egress` (docs/adr/0028). A node without the\n option writes none.\n',
     (4, 5, 3, 0, 2, 0): ' 4 or 16 bytes: an egress address on a device of the node.\n',
     (4, 5, 3, 0, 2, 1): ' Of two claims to one address, the higher one is the later one.\n',

@@ -282,6 +282,7 @@ class Groups(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    LINK_LOCAL_GROUPS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """1. A document with another version is quarantined."""
     address: _builtins.bytes
@@ -292,16 +293,23 @@ class Groups(_message.Message):
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """4 or 16 bytes each, at most 2,048. A reader that cannot serve all leaves out the last ones."""
 
+    @_builtins.property
+    def link_local_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """16 bytes each: the IPv6 groups with the scope of a link. They count towards the 2,048. Version
+        0.4.0 quarantines a document that has one in `groups`.
+        """
+
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         address: _builtins.bytes = ...,
         groups: _abc.Iterable[_builtins.bytes] | None = ...,
+        link_local_groups: _abc.Iterable[_builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "groups", b"groups", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "groups", b"groups", "link_local_groups", b"link_local_groups", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,7 +6,7 @@ from google.protobuf.message import DecodeError
 
 from weave.router.v1 import documents_pb2
 from weave_model.errors import Invalid
-from weave_model.groups import is_carried
+from weave_model.groups import is_carried, is_link_local
 from weave_model.prefix import Prefix
 from weave_router.features.multicast.core.groups import MAX_LOCAL, Document
 
@@ -19,7 +19,8 @@ def write(document: Document) -> bytes:
     return documents_pb2.Groups(
         version=VERSION,
         address=document.address.to_bytes() if document.address else b"",
-        groups=[group.to_bytes() for group in document.groups],
+        groups=[group.to_bytes() for group in document.groups if not is_link_local(group)],
+        link_local_groups=[group.to_bytes() for group in document.groups if is_link_local(group)],
     ).SerializeToString()
 
 
@@ -31,9 +32,10 @@ def read(payload: bytes) -> Document:
         raise Invalid(f"groups cannot be read: {error}") from error
     if message.version != VERSION:
         raise Invalid(f"groups have version {message.version}; this release reads {VERSION}")
-    if len(message.groups) > MAX_LOCAL:
-        raise Invalid(f"{len(message.groups)} groups, at most {MAX_LOCAL} are allowed")
-    groups = tuple(map(_address, dict.fromkeys(message.groups)))
+    named = [*message.groups, *message.link_local_groups]
+    if len(named) > MAX_LOCAL:
+        raise Invalid(f"{len(named)} groups, at most {MAX_LOCAL} are allowed")
+    groups = tuple(map(_address, dict.fromkeys(named)))
     if wrong := next((group for group in groups if not is_carried(group)), None):
         raise Invalid(f"{wrong} is not a group that pods can join")
     return Document(_address(message.address) if message.address else None, groups)

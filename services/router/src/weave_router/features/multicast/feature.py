@@ -72,10 +72,6 @@ _TOO_MANY_MEMBERS = (
     "gets nothing from some multicast groups, because the pods of this node have joined too many: "
     "use fewer groups, or raise WEAVE_MEMBERSHIP_LIMIT"
 )
-_LINK_LOCAL = (
-    "has joined a link-local IPv6 group, such as that of mDNS, and gets nothing from it: use an "
-    "IPv4 group, or one with a wider scope"
-)
 _NODE_IS_FULL = (
     "multicast has more members than a node serves: use fewer groups, or raise "
     "WEAVE_MEMBERSHIP_LIMIT or WEAVE_REMOTE_MEMBERSHIP_LIMIT"
@@ -410,7 +406,5 @@ class Multicast(Feature):
         for link, member in self._members.items():
             if member.refused:
                 self._report.of_link(link, _TOO_MANY_GROUPS)
-            if member.is_unheard:
-                self._report.of_link(link, _LINK_LOCAL)
         for link in sorted(self._applied.short if self._applied else ()):
             self._report.of_link(link, _TOO_MANY_MEMBERS)

@@ -17,7 +17,7 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, address_text
 from weave_model.ring import RingView
 from weave_router.core import naming
-from weave_router.core.rules.chain import drop
+from weave_router.core.rules.chain import drop, when
 from weave_router.core.rules.expressions import HEADER, TO_GROUP, hook
 from weave_router.core.settings import Settings
 from weave_router.features.multicast.core.rules import DEVICE, IS_MARKED, MARK, PORT
@@ -51,8 +51,6 @@ _IPV4_COPIES = (
 _DEFAULTS = Settings()
 
 _T = TypeVar("_T")
-# The kernel joins these by itself (RFC 4291 section 2.8).
-_OF_KERNEL = tuple(map(Prefix.parse, ("ff01::/16", "ff02::/126", "ff02::1:ff00:0/104")))
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +70,6 @@ class Member:
     addresses: tuple[Prefix, ...]
     groups: tuple[Prefix, ...]
     refused: int = 0
-    # Its programs have joined only link-local groups of IPv6, which are not carried.
-    is_unheard: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +97,8 @@ class Plan:
     refused: int
     # The links of the pods among them.
     short: frozenset[str]
+    # The IPv6 address of each pod of this node, by the index of its host end.
+    senders: Mapping[int, Prefix]
 
     @property
     def groups(self) -> list[Prefix]:
@@ -122,13 +120,10 @@ def member(
 ) -> Member:
     """A pod with the groups that it gets. At its limit it keeps those that it had before."""
     families, had = {a.family for a in addresses}, set(before.groups if before else ())
-    own = {g for g in joined if g.family in families} - set(BROADCASTS)
-    wanted = set(filter(is_carried, own))
-    is_unheard = not wanted and any(not any(each.contains(g) for each in _OF_KERNEL) for g in own)
+    wanted = {g for g in joined if g.family in families and is_carried(g)} - set(BROADCASTS)
     kept = sorted(wanted, key=lambda group: (group not in had, group))[:most]
     broadcasts = BROADCASTS if Family.IPV4 in families else ()
-    found = (*broadcasts, *sorted(kept))
-    return Member(link, index, addresses, found, len(wanted) - len(kept), is_unheard)
+    return Member(link, index, addresses, (*broadcasts, *sorted(kept)), len(wanted) - len(kept))
 
 
 def plan(
@@ -158,7 +153,9 @@ def plan(
     most = settings.remote_membership_limit
     remote, more = _shared([(e, documents[e.peer].groups) for e in ends.values()], most, most)
     short = frozenset(pod.link for pod in cut)
-    return Plan(name, own, tuple(ends.values()), local, remote, len(cut) + len(more), short)
+    senders = {pod.index: a for pod in pods for a in pod.addresses if a.family is Family.IPV6}
+    refused = len(cut) + len(more)
+    return Plan(name, own, tuple(ends.values()), local, remote, refused, short, senders)
 
 
 def _shared(
@@ -213,7 +210,7 @@ def commands(
             "this address of the node is only for multicast",
         )
     ]
-    lines += ["}", *(_IPV4_COPIES if family is Family.IPV4 else ())]
+    lines += ["}", *(_IPV4_COPIES if family is Family.IPV4 else _link_local_sources(wanted))]
     lines += [*(_guards(wanted) if family is wanted.own[0].family else ()), "}"]
     gone = {c: address_text(bytes.fromhex(c[2:])) for c in {*chains} - {*named} if c[:2] == "g_"}
     leads = {chain: _bare(group) for chain, group in named.items()} | gone
@@ -231,6 +228,19 @@ def _copies(wanted: Plan, group: Prefix, device: int) -> Iterator[str]:
     for pod in wanted.local.get(group, ()):
         address = next(a for a in pod.addresses if a.family is group.family)
         yield f"iif != {pod.index} dup to {_bare(address)} device {pod.index}"
+
+
+def _link_local_sources(wanted: Plan) -> list[str]:
+    """A pod sends to a link-local group from its link-local address, which no guard or policy
+    knows. So the datagram gets the pod's own address before the guard."""
+    known = ", ".join(f"{index} : {_bare(address)}" for index, address in wanted.senders.items())
+    sent = f"{TO_GROUP[Family.IPV6]} ip6 saddr fe80::/10 meta l4proto udp"
+    return [
+        "chain link_local {",
+        hook("filter", "prerouting", -460),
+        *when(known, f"{sent} ip6 saddr set iif map {{ {known} }}"),
+        "}",
+    ]
 
 
 def _guards(wanted: Plan) -> list[str]:

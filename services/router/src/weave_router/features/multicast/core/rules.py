@@ -94,6 +94,8 @@ def _from_groups(foreign_scopes: Iterable[str]) -> list[str]:
 
 def _to_group() -> list[str]:
     return [
+        # Only `dup` has made a packet untracked at this point.
+        drop("meta nfproto ipv6 ct state untracked", "this copy was looped back to the host"),
         "ip protocol 2 goto reports",
         "icmpv6 type { 131, 132, 143 } goto reports",
         drop(
