@@ -92,7 +92,7 @@ def test_unicast_stays_in_its_subnet(containers, family):
         )
 
 
-@pytest.mark.parametrize("group", ["239.1.1.1", "ff15::1", BROADCAST])
+@pytest.mark.parametrize("group", ["239.1.1.1", "ff15::1", "ff02::fb", BROADCAST])
 def test_multicast_stays_in_its_subnet(containers, group):
     with joined(group, containers) as sockets:
         assert_isolated(containers, sockets, GroupSocket.say)

@@ -62,7 +62,7 @@ def test_copies_take_the_tcp_path() -> None:
             (),
         ),
         ({**DUAL_STACK, "WEAVE_BASE_PORT": "6793", "NO_MASQ_LOCAL": "0"}, "vxlan", ()),
-        ({"IPALLOC_RANGE": "fd00:32::/64"}, "vxlan", ("ff15::1",)),
+        ({"IPALLOC_RANGE": "fd00:32::/64"}, "vxlan", ("ff15::1", "ff02::fb")),
     ],
     ids=["direct", "fast-path", "other-port", "only-ipv6"],
 )

@@ -1,6 +1,6 @@
 """The part of `inet weave` for multicast: it guards, limits and marks packets to groups.
 
-The tables of `groups` copy only marked packets. So they do nothing without these rules,
+The tables of `groups` copy only marked packets. So they copy nothing without these rules,
 such as after a rollback to a release whose policies do not know copies.
 """
 
