@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tests.lab.containers.plain_hosts import lookup
-from tests.lab.multicast.members import DUAL_STACK, assert_delivery, assert_groups_work, joined
+from tests.lab.multicast.members import assert_delivery, assert_groups_work, joined
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import PATIENCE_S, Scenario, mixed_lab
 from tests.waiting import wait_until
@@ -40,7 +40,7 @@ def test_names_and_groups_work_after_an_upgrade_and_a_rollback():
         def found():
             return [{name: lookup(node, name) for name in names} for node in both]
 
-        mixed.run(former, mixed.nodes, **DUAL_STACK)
+        mixed.run(former, mixed.nodes)
         for node in both:
             isolate(node)
             run_host(node, former)
@@ -53,7 +53,7 @@ def test_names_and_groups_work_after_an_upgrade_and_a_rollback():
             joined("ff02::fb", [mdns := changing.add_pod("mdns")]) as [link_local],
         ):
             for step, release in (("upgraded", releases.WORKING_TREE), ("back", former)):
-                mixed.run(release, [changing], **DUAL_STACK)
+                mixed.run(release, [changing])
                 run_host(changing, release)
                 add_names(step)
 
