@@ -3,7 +3,9 @@ trace shows where they end."""
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -12,11 +14,13 @@ from tests.descriptors import high_descriptors
 from tests.kernel.cluster import Cluster, Node, cluster
 from tests.waiting import wait_until
 from weave_model.prefix import Family, format_address
+from weave_netlink.socket import NetlinkSocket
 from weave_router.core.attach import ports
 from weave_router.core.attach.probe_pods import ProbePod, probe_pods
 from weave_router.core.rules.packet_trace import Journey, Place, culprit
 from weave_router.core.state import Accept
 from weave_router.kernel.firewall.nftables import Nftables
+from weave_router.kernel.netlink.links import remove
 from weave_router.kernel.pod_link import PodLink
 from weave_router.kernel.probes.probe_pods import ProbePods
 
@@ -84,6 +88,26 @@ def test_probes_work_with_high_descriptors(shared: Cluster, bench: Bench) -> Non
         assert bench.trace()
         with pytest.raises(OSError, match="needs a descriptor below 1024"):
             Nftables()
+
+
+@pytest.mark.parametrize("vanishes", [False, True])
+def test_link_of_a_former_sandbox_does_not_stop_an_attach(a, monkeypatch, vanishes):
+    """The kernel removes the link of an ended sandbox at a moment of its own choice."""
+    options, execute = a.inputs.options, NetlinkSocket.execute
+    name = probe_pods(options.universes, options.mtu)[0].port.link
+    wait_until(lambda: name not in a.netns.run("ip", "link"))
+    a.netns.run("ip", "link", "add", name, "type", "veth")
+
+    def execute_and_lose_the_link(socket, requests):
+        failures = execute(socket, requests)
+        if vanishes and any(each.error.errno == errno.EEXIST for each in failures):
+            execute(socket, [remove(name)])
+        return failures
+
+    monkeypatch.setattr(NetlinkSocket, "execute", execute_and_lose_the_link)
+
+    with closing(Bench(a)) as bench:
+        assert bench.exchange() == BOTH
 
 
 def test_packets_pass_between_the_probe_pods_and_to_a_peer(shared: Cluster, bench: Bench) -> None:

@@ -167,7 +167,10 @@ class PodLinks:
         request = links.create(pod.host, peer)
         with self._lock:
             failures = self._socket.execute([request])
-            if failures and failures[0].error.errno == errno.EEXIST and self._drop_left_over(pod):
+            if failures and failures[0].error.errno == errno.EEXIST:
+                # A crash or an ended sandbox may have left a host end under this name. The kernel
+                # removes the latter at any moment, so its absence now proves nothing.
+                self._socket.execute([links.remove(pod.host.name)])
                 failures = self._socket.execute([request])
         if not failures:
             return
@@ -178,15 +181,6 @@ class PodLinks:
                 "which weave-net did not create"
             )
         raise KernelRefused(f"cannot create {pod.host.alias}: {error}")
-
-    def _drop_left_over(self, pod: PodLink) -> bool:
-        """Removes a host end that a crash left behind under this name. False: there is none."""
-        try:
-            self._index(pod.host.name)
-        except NetlinkError:
-            return False
-        self._socket.execute([links.remove(pod.host.name)])
-        return True
 
     def _host_end(self, name: str) -> FoundLink | None:
         with self._lock:
