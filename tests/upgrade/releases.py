@@ -70,8 +70,8 @@ def _build(commit, tree):
     _run("mkdir", tree)
     unpack(commit, tree)
     for makefile in tree.glob("services/*/*/Makefile"):
-        # Today's compiler knows new warnings.
-        _run("make", "-C", makefile.parent, "WERROR=")
+        # The compiler knows new warnings, and the early releases make each one an error.
+        _run("make", "-C", makefile.parent, "CC=cc -w", "WERROR=")
     make_interpreter(tree, tree / ".venv")
 
 
