@@ -145,9 +145,13 @@ def _hear(receiver, sender, address):
     wait_until(is_heard, PATIENCE_S)
 
 
-@workload("mdns", "ssdp")
+@workload("mdns", "ssdp", "all_nodes")
 def multicast(scene, name):
-    groups = {"mdns": ("224.0.0.251", "ff02::fb"), "ssdp": ("239.255.255.250", "ff05::c")}
+    groups = {
+        "mdns": ("224.0.0.251", "ff02::fb"),
+        "ssdp": ("239.255.255.250", "ff05::c"),
+        "all_nodes": ("224.0.0.1", "ff02::1"),
+    }
     group = scene.pick(*groups[name])
     receiver = scene.near.at(scene.pick("0.0.0.0", "::")).socket(port=5353)
     receiver.setsockopt(
@@ -159,6 +163,15 @@ def multicast(scene, name):
     )
     # The kernel chooses the source, as it does for most programs.
     _hear(receiver, scene.pod.at(scene.pick("0.0.0.0", "::")).socket(), (group, 5353))
+
+
+@workload(versions=(6,))
+def link_local(scene):
+    listed = scene.near.run("ip -6 -brief address show eth0 scope link")
+    address = listed.split()[-1].partition("/")[0]
+    index = scene.pod.space.call(lambda: socket.if_nametoindex("eth0"))
+    receiver, sender = scene.near.at("::").socket(port=5355), scene.pod.at("::").socket()
+    _hear(receiver, sender, (address, 5355, 0, index))
 
 
 @workload(versions=(4,))

@@ -10,6 +10,10 @@ from tests.workloads.workloads import WORKLOADS
 
 # On the bridge, these large pings stay unanswered after the ICMP error from the smaller link.
 _NOT_ON_THE_BRIDGE = "jumbo-bridge-ping-outside-v6"
+_KNOWN_FAULTS = {
+    "multicast-all-nodes-v6": "ff02::1 ends on the pod's own link",
+    "link-local-v6": "no policy knows a link-local address, so the guard drops it",
+}
 
 
 def entries(hosts, each_push=()):
@@ -28,5 +32,7 @@ def entries(hosts, each_push=()):
             if network == "fast-path" or f"{host}-{name}-v{version}" not in each_push:
                 marks.append(pytest.mark.nightly)
             entry = host, network, workload, version
+            if network != "bridge" and (reason := _KNOWN_FAULTS.get(f"{name}-v{version}")):
+                marks.append(pytest.mark.xfail(strict=True, reason=reason))
             found.append(pytest.param(*entry, marks=marks, id=label))
     return pytest.mark.parametrize(("host", "network", "workload", "version"), found)
