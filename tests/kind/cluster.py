@@ -56,7 +56,7 @@ def make_kind(laptop):
 @pytest.fixture(scope="module")
 def laptop():
     before = sysctls()
-    with machine("trixie") as made:
+    with machine("trixie", "debian") as made:
         made.start_docker()
         equip(made)
         assert not made.run("command -v python3 go", USER).stdout

@@ -99,14 +99,17 @@ class Machine:
 
 
 @contextmanager
-def machine(release):
-    """It has make, git and a clone of HEAD, which belongs to the user."""
+def machine(release, base="python"):
+    """It has make, git and a clone of HEAD, which belongs to the user.
+
+    With the base `debian` it has no Python.
+    """
     with ExitStack() as stack:
         # Other users of this machine must not reach its setuid programs.
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
         root = folder / f"visitor-{folder.name}"
         stack.callback(cgroups.remove, root.name)
-        _unpack(release, root)
+        _unpack(assembled(base, release), root)
         namespaces = ["--mount", "--net", "--pid", "--uts", "--ipc", "--kill-child"]
         boot = ["unshare", *namespaces, Path(__file__).with_name("boot"), root]
         holder = stack.enter_context(
@@ -121,9 +124,9 @@ def machine(release):
         yield made
 
 
-def _unpack(release, root):
+def _unpack(archive, root):
     root.mkdir()
-    subprocess.run(["tar", "-xf", assembled("python", release), "-C", root], check=True)
+    subprocess.run(["tar", "-xf", archive, "-C", root], check=True)
     (root / "etc/resolv.conf").write_text("nameserver 10.0.2.3\n")
     (root / "etc/hosts").write_text("127.0.0.1 localhost visitor\n::1 localhost\n")
     if Path("/", _CERTIFICATES).is_dir():
