@@ -71,7 +71,7 @@ spec:
           command: [serve]
           readinessProbe: {tcpSocket: {port: 8080}, periodSeconds: 2}
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
-          volumeMounts: [{name: programs, mountPath: /usr/local/bin}]
+          volumeMounts: [{name: programs, mountPath: /usr/local/sbin}]
       volumes: [{name: programs, configMap: {name: programs, defaultMode: 0555}}]
 ---
 apiVersion: apps/v1
@@ -97,7 +97,7 @@ spec:
           imagePullPolicy: Never
           command: [sleep, infinity]
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
-          volumeMounts: [{name: programs, mountPath: /usr/local/bin}]
+          volumeMounts: [{name: programs, mountPath: /usr/local/sbin}]
       volumes: [{name: programs, configMap: {name: programs, defaultMode: 0555}}]
 ---
 apiVersion: apps/v1
@@ -117,5 +117,5 @@ spec:
           imagePullPolicy: Never
           command: [sleep, infinity]
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
-          volumeMounts: [{name: programs, mountPath: /usr/local/bin}]
+          volumeMounts: [{name: programs, mountPath: /usr/local/sbin}]
       volumes: [{name: programs, configMap: {name: programs, defaultMode: 0555}}]
