@@ -29,7 +29,7 @@ from weave_gossip.link.handshake import set_up
 from weave_gossip.link.secret import derive_key
 from weave_gossip.link.tls import make_contexts
 from weave_ipam.codec.messages import decode_message
-from weave_ipam.core.documents import TOPIC_MESSAGES, SpaceRequest
+from weave_ipam.core.values.documents import TOPIC_MESSAGES, SpaceRequest
 from weave_model.peer import PeerName
 from weave_model.prefix import cover
 from weave_model.ring import Grant

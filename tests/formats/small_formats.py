@@ -19,8 +19,8 @@ from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.ranges import keeper
 from weave_gossip.kubernetes.ranges.choice import joined
-from weave_ipam import fence_book
-from weave_ipam.core.documents import Registration
+from weave_ipam.codec import fence_book
+from weave_ipam.core.values.documents import Registration
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix

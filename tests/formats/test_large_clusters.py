@@ -1,8 +1,8 @@
 """Samples of what only large clusters store. Never change them."""
 
 from weave_gossip.kubernetes import receipts
-from weave_ipam import fence_book
-from weave_ipam.core.documents import Registration
+from weave_ipam.codec import fence_book
+from weave_ipam.core.values.documents import Registration
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.peer import PeerName
 

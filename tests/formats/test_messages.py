@@ -12,7 +12,7 @@ from weave_cni_shim.delegations import Delegations
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import decode_document
 from weave_ipam.codec import documents as ipam
-from weave_ipam.core.documents import Unreadable
+from weave_ipam.core.values.documents import Unreadable
 from weave_model import wireguard
 from weave_router.features.egress import codec as egress
 from weave_router.features.multicast import codec as groups

@@ -9,8 +9,7 @@ import pytest
 from tests.formats.recorded import NEWEST, OLDEST, each_sample, raw, restore
 from weave.ipam.v1 import ipam_pb2, ring_pb2
 from weave.ipam.v1.format1_pb2 import Format1
-from weave_ipam import fence_book
-from weave_ipam.codec import format1
+from weave_ipam.codec import fence_book, format1
 from weave_ipam.codec.documents import decode_document, decode_ring
 from weave_ipam.core.ring.limits import document_fault
 from weave_ipam.testing.cluster import Cluster, numbered, seeded, small

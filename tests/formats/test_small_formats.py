@@ -16,7 +16,7 @@ from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.ranges import keeper, objections
-from weave_ipam import fence_book
+from weave_ipam.codec import fence_book
 from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.prefix import Prefix

@@ -10,7 +10,7 @@ from weave.router.v1.format1_pb2 import Format1
 from weave_gossip import state as gossip
 from weave_gossip.machine import Machine
 from weave_ipam.codec import store as ipam
-from weave_ipam.core import records
+from weave_ipam.core.values import records
 from weave_model.errors import DomainError
 from weave_npc.pods import admitted as npc
 from weave_router.node import records as router

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from weave_ipam.core.effects import RequestId
-from weave_ipam.core.results import Result
+from weave_ipam.core.values.effects import RequestId
+from weave_ipam.core.values.results import Result
 from weave_model.errors import DomainError
 
 Outcome = Result | DomainError

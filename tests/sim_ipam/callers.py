@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.sim_ipam.call import Outcome
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import pod
-from weave_ipam.core.results import Allocated, Claimed, InUse, Released
+from weave_ipam.core.values.results import Allocated, Claimed, InUse, Released
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.prefix import Prefix, format_address
 

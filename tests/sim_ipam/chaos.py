@@ -45,9 +45,9 @@ from tests.sim_ipam.operators import Operators
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, World, peer_name
-from weave_ipam.core.listening import SEARCH_S
-from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
-from weave_ipam.core.results import Reclaimed
+from weave_ipam.core.steps.listening import SEARCH_S
+from weave_ipam.core.values.options import Agreed, Consensus, InitMode, Observer, Seeded
+from weave_ipam.core.values.results import Reclaimed
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from tests.sim_ipam.call import Call
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.options import Seeded
-from weave_ipam.core.results import Reclaimed
+from weave_ipam.core.values.options import Seeded
+from weave_ipam.core.values.results import Reclaimed
 from weave_model.errors import Absent
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Genesis

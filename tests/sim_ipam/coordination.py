@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from weave_ipam.core.documents import Fence
+from weave_ipam.core.values.documents import Fence
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Protocol
 
 from tests.sim_ipam.coordination import Coordination, Copy
-from weave_ipam.core.coordination_inputs import CoordinationInputs
-from weave_ipam.core.documents import Fence, Registration
-from weave_ipam.core.effects import (
+from weave_ipam.core.inputs.coordination import CoordinationInputs
+from weave_ipam.core.values.documents import Fence, Registration
+from weave_ipam.core.values.effects import (
     ProposeGenesis,
     ReadFence,
     ReadReturns,

@@ -6,8 +6,8 @@ import random
 from collections import deque
 from collections.abc import Callable, Iterable
 
-from weave_ipam.core.effects import Effect, Persist
-from weave_ipam.core.records import Record
+from weave_ipam.core.values.effects import Effect, Persist
+from weave_ipam.core.values.records import Record
 
 
 class EffectQueue:

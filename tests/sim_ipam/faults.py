@@ -5,8 +5,8 @@ from __future__ import annotations
 from tests.sim_ipam.callers import Callers
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import peer_name
-from weave_ipam.core.documents import TOPIC_RING
-from weave_ipam.core.listening import SEARCH_S
+from weave_ipam.core.steps.listening import SEARCH_S
+from weave_ipam.core.values.documents import TOPIC_RING
 from weave_model.ring import FIRST
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 
-from weave_ipam.core.effects import Effect, Note
+from weave_ipam.core.values.effects import Effect, Note
 from weave_model.peer import PeerName
 
 

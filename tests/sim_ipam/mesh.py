@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from tests.sim.scheduler import Scheduler
 from tests.sim_ipam.network import Links, Network
 from tests.sim_ipam.replica import DocumentId, Listener, Replica, Stored, copy_of
-from weave_ipam.core.documents import DocumentVersion, Message, PublishedValue
-from weave_ipam.core.results import PeerInfo
+from weave_ipam.core.values.documents import DocumentVersion, Message, PublishedValue
+from weave_ipam.core.values.results import PeerInfo
 from weave_model.peer import PeerName
 
 # The time for which a peer remembers that another machine uses its name.

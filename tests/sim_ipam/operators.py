@@ -12,7 +12,7 @@ from tests.sim_ipam.invariants import Fate
 from tests.sim_ipam.peer import Disk
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, peer_name
-from weave_ipam.core.options import Observer
+from weave_ipam.core.values.options import Observer
 
 
 class Operators:

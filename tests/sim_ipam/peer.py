@@ -18,9 +18,9 @@ from tests.sim_ipam.mesh import Mesh
 from tests.sim_ipam.replica import DocumentId, Replica, Stored
 from tests.sim_ipam.seen_documents import SeenDocuments
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.coordination_inputs import CoordinationInputs
-from weave_ipam.core.documents import TOPICS_NEEDED, Message
-from weave_ipam.core.effects import (
+from weave_ipam.core.inputs.coordination import CoordinationInputs
+from weave_ipam.core.values.documents import TOPICS_NEEDED, Message
+from weave_ipam.core.values.effects import (
     Answer,
     Effect,
     Note,
@@ -37,9 +37,9 @@ from weave_ipam.core.effects import (
     SendMessage,
     WriteFence,
 )
-from weave_ipam.core.options import Options
-from weave_ipam.core.records import Record, State
-from weave_ipam.core.results import Allocated, Claimed, InUse, PeerInfo
+from weave_ipam.core.values.options import Options
+from weave_ipam.core.values.records import Record, State
+from weave_ipam.core.values.results import Allocated, Claimed, InUse, PeerInfo
 from weave_ipam.testing.stored_state import with_records
 from weave_model.attachment import AttachmentKey
 from weave_model.peer import PeerName

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
-from weave_ipam.core.documents import DocumentVersion, Message, PublishedValue
-from weave_ipam.core.results import PeerInfo
+from weave_ipam.core.values.documents import DocumentVersion, Message, PublishedValue
+from weave_ipam.core.values.results import PeerInfo
 from weave_model.peer import PeerName
 
 DocumentId = tuple[str, PeerName, str]

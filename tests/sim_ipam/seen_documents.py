@@ -1,4 +1,4 @@
-"""The ring documents of other peers in the store of ipam. `weave_ipam.mesh_inputs` keeps the real
+"""The ring documents of other peers in the store of ipam. `weave_ipam.mesh.inputs` keeps the real
 ones."""
 
 from __future__ import annotations
@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from tests.sim_ipam.replica import DocumentId
-from weave_ipam.core.documents import PublishedValue
+from weave_ipam.core.values.documents import PublishedValue
 from weave_model.peer import PeerName
 from weave_model.ring import FIRST, Epoch, RingDocument
 

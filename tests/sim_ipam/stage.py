@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from tests.sim_ipam.invariants import Books, Fate
 from tests.sim_ipam.peer import Peer
 from tests.sim_ipam.world import COPY, World
-from weave_ipam.core.options import Agreed, InitMode, Observer
+from weave_ipam.core.values.options import Agreed, InitMode, Observer
 from weave_model.peer import PeerName
 from weave_model.ring import FIRST
 

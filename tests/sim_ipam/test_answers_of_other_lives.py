@@ -21,8 +21,8 @@ from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.replica import DocumentId, Replica, Stored
 from tests.sim_ipam.test_lost_state import restart_without_state
 from tests.sim_ipam.world import address_of, peer_name, peer_number
-from weave_ipam.core.documents import TOPIC_RING, SpaceRequest, family_key
-from weave_ipam.core.results import Left, Reclaimed
+from weave_ipam.core.values.documents import TOPIC_RING, SpaceRequest, family_key
+from weave_ipam.core.values.results import Left, Reclaimed
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import FIRST, Epoch
 

@@ -5,8 +5,8 @@ import pytest
 from tests.sim_ipam.clusters import cluster, dead, seeds, twins
 from tests.sim_ipam.world import World
 from tests.tiers import all_at_night
-from weave_ipam.core.options import Observer
-from weave_ipam.core.results import Allocated
+from weave_ipam.core.values.options import Observer
+from weave_ipam.core.values.results import Allocated
 from weave_model.prefix import Family, Prefix
 
 pytestmark = pytest.mark.sim

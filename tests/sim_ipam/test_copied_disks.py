@@ -11,7 +11,7 @@ from tests.sim_ipam.clusters import comes_to_rest, dead, fill, sixteen, twins, w
 from tests.sim_ipam.mesh import COLLISION_S
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import COPY, World, address_of, peer_name
-from weave_ipam.core.results import PeerInfo
+from weave_ipam.core.values.results import PeerInfo
 from weave_model.errors import NotReady
 from weave_model.ring import FIRST
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.sim_ipam.clusters import cluster, conflicts, everybody_agrees, fill, twins
 from tests.sim_ipam.world import World, address_of, peer_name
-from weave_ipam.core.options import Agreed, Consensus
+from weave_ipam.core.values.options import Agreed, Consensus
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Block, Genesis, RingDocument
 

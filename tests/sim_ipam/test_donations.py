@@ -7,8 +7,8 @@ import pytest
 from tests.sim_ipam.clusters import cluster, seeds
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, address_of, peer_name
-from weave_ipam.core.documents import Fence, SpaceRequest
-from weave_ipam.core.options import Observer
+from weave_ipam.core.values.documents import Fence, SpaceRequest
+from weave_ipam.core.values.options import Observer
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Epoch
 

@@ -9,8 +9,8 @@ import pytest
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.options import Consensus
 from weave_ipam.core.ring.paxos import GATHER_S
+from weave_ipam.core.values.options import Consensus
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis
 

@@ -6,9 +6,9 @@ import pytest
 
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.options import Seeded
 from weave_ipam.core.pool.block_requests import ANSWER_S
-from weave_ipam.core.results import Allocated, FamilyStatus
+from weave_ipam.core.values.options import Seeded
+from weave_ipam.core.values.results import Allocated, FamilyStatus
 from weave_model.ring import Genesis
 
 pytestmark = pytest.mark.sim

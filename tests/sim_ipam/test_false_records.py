@@ -5,8 +5,8 @@ import pytest
 from tests.sim_ipam.clusters import conflicts, dead, fill, removed, twins, why
 from tests.sim_ipam.world import World, peer_name
 from tests.tiers import all_at_night
-from weave_ipam.core.documents import Fence
-from weave_ipam.core.options import Agreed
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.options import Agreed
 from weave_model.errors import NotReady
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis

@@ -8,7 +8,7 @@ import pytest
 from tests.sim_ipam.clusters import dead, fill, grants_of, removed, seeds, sixteen, twins
 from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.documents import SpaceRequest
+from weave_ipam.core.values.documents import SpaceRequest
 from weave_model.prefix import Prefix
 from weave_model.ring import FIRST, Epoch
 

@@ -20,7 +20,7 @@ from tests.sim_ipam.clusters import (
 )
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import address_of, peer_name
-from weave_ipam.core.results import Allocated, Reclaimed
+from weave_ipam.core.values.results import Allocated, Reclaimed
 
 pytestmark = pytest.mark.sim
 

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from tests.sim_ipam.clusters import cluster, seeds
 from tests.sim_ipam.world import World, address_of, peer_name, pod
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import (
+from weave_ipam.core.values.documents import (
     TOPIC_PAXOS,
     TOPIC_RING,
     TOPIC_SPACE,
@@ -31,10 +31,10 @@ from weave_ipam.core.documents import (
     SpaceRequest,
     Unreadable,
 )
-from weave_ipam.core.effects import Quarantine
-from weave_ipam.core.options import Consensus, FamilyOptions, Options, Seeded
-from weave_ipam.core.records import State
-from weave_ipam.core.results import PeerInfo
+from weave_ipam.core.values.effects import Quarantine
+from weave_ipam.core.values.options import Consensus, FamilyOptions, Options, Seeded
+from weave_ipam.core.values.records import State
+from weave_ipam.core.values.results import PeerInfo
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import (

@@ -9,7 +9,7 @@ from tests.sim_ipam.clusters import comes_to_rest, dead, grants_of, removed, six
 from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import COPY, World, address_of, peer_name
-from weave_ipam.core.coordination_inputs import CoordinationInputs
+from weave_ipam.core.inputs.coordination import CoordinationInputs
 from weave_model.ring import Epoch
 
 pytestmark = pytest.mark.sim

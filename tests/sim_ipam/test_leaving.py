@@ -17,7 +17,7 @@ from tests.sim_ipam.clusters import (
 )
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.results import Left, Reclaimed
+from weave_ipam.core.values.results import Left, Reclaimed
 from weave_model.errors import NotReady
 
 pytestmark = pytest.mark.sim

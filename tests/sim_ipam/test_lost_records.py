@@ -8,8 +8,8 @@ from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, s
 from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.documents import Fence
-from weave_ipam.core.options import Agreed
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.options import Agreed
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Ended, Epoch
 

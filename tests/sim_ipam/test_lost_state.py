@@ -10,9 +10,9 @@ from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.replica import Replica
 from tests.sim_ipam.world import World, address_of, peer_name
-from weave_ipam.core.documents import Fence, PublishedValue
-from weave_ipam.core.options import Agreed, InitMode
-from weave_ipam.core.results import Allocated
+from weave_ipam.core.values.documents import Fence, PublishedValue
+from weave_ipam.core.values.options import Agreed, InitMode
+from weave_ipam.core.values.results import Allocated
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import FIRST, Epoch
 

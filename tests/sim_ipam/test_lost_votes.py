@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim_ipam.clusters import comes_to_rest, dead, fill, seeds, twins
 from tests.sim_ipam.world import World
-from weave_ipam.core.options import Consensus, Observer
+from weave_ipam.core.values.options import Consensus, Observer
 
 pytestmark = pytest.mark.sim
 

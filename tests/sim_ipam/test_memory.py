@@ -10,8 +10,8 @@ import pytest
 from tests.sim_ipam.clusters import cluster, seeds, twins, why
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, address_of, pod
-from weave_ipam.core.effects import Persist, RequestId
-from weave_ipam.core.results import Allocated, Left
+from weave_ipam.core.values.effects import Persist, RequestId
+from weave_ipam.core.values.results import Allocated, Left
 from weave_model.attachment import Workload
 from weave_model.errors import NotReady
 from weave_model.prefix import Family

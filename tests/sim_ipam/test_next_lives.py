@@ -23,8 +23,8 @@ from tests.sim_ipam.peer import Disk
 from tests.sim_ipam.seen_documents import SeenDocuments
 from tests.sim_ipam.test_takeovers import document
 from tests.sim_ipam.world import World, address_of, peer_name
-from weave_ipam.core.listening import SEARCH_S
-from weave_ipam.core.records import State
+from weave_ipam.core.steps.listening import SEARCH_S
+from weave_ipam.core.values.records import State
 
 pytestmark = pytest.mark.sim
 

@@ -7,7 +7,7 @@ import pytest
 from tests.sim_ipam.call import Call
 from tests.sim_ipam.clusters import cluster, conflicts, seeds
 from tests.sim_ipam.world import World, address_of, addresses_of
-from weave_ipam.core.results import Allocated
+from weave_ipam.core.values.results import Allocated
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, Workload
 from weave_model.prefix import Prefix
 

@@ -12,16 +12,16 @@ from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.test_election import trial
 from tests.sim_ipam.world import World
-from weave_ipam.core.effects import Persist
 from weave_ipam.core.leaving import Leaving
 from weave_ipam.core.pool.space import Space
-from weave_ipam.core.recovery import Recovery
 from weave_ipam.core.requests.allocations import Allocations
 from weave_ipam.core.requests.queue import RequestQueue
 from weave_ipam.core.ring.own_life import OwnLife
 from weave_ipam.core.ring.paxos import Election
+from weave_ipam.core.steps.recovery import Recovery
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.round import Round
+from weave_ipam.core.values.effects import Persist
 from weave_model.prefix import Prefix, coalesce
 
 pytestmark = pytest.mark.sim

@@ -19,7 +19,7 @@ from tests.sim_ipam.clusters import (
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.world import World, address_of, peer_name
-from weave_ipam.core.results import Reclaimed
+from weave_ipam.core.values.results import Reclaimed
 from weave_model.errors import Conflict, NotReady
 from weave_model.prefix import Prefix
 

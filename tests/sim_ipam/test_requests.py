@@ -7,8 +7,8 @@ import pytest
 from tests.sim_ipam.clusters import cluster, conflicts, seeds, why
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, address_of, addresses_of, peer_name, pod
-from weave_ipam.core.options import Consensus, Observer
-from weave_ipam.core.results import Claimed
+from weave_ipam.core.values.options import Consensus, Observer
+from weave_ipam.core.values.results import Claimed
 from weave_model.errors import Conflict, Invalid
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import Block, Genesis, RingDocument

@@ -10,7 +10,7 @@ import pytest
 from tests.sim_ipam.clusters import cluster, dead, fill, removed, sixteen, twins
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, address_of
-from weave_ipam.core.results import Allocated
+from weave_ipam.core.values.results import Allocated
 from weave_model.errors import Conflict
 
 pytestmark = pytest.mark.sim

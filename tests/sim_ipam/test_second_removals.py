@@ -9,8 +9,8 @@ from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.replica import DocumentId, Replica, Stored
 from tests.sim_ipam.world import peer_name
-from weave_ipam.core.documents import TOPIC_RING
-from weave_ipam.core.results import Reclaimed
+from weave_ipam.core.values.documents import TOPIC_RING
+from weave_ipam.core.values.results import Reclaimed
 from weave_model.errors import NotReady
 
 pytestmark = pytest.mark.sim

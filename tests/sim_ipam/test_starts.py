@@ -10,7 +10,7 @@ from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, seeds, s
 from tests.sim_ipam.coordination import Coordination
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.options import Agreed, Consensus, FamilyOptions, InitMode, Observer
+from weave_ipam.core.values.options import Agreed, Consensus, FamilyOptions, InitMode, Observer
 from weave_model.prefix import Prefix
 
 pytestmark = pytest.mark.sim

@@ -17,9 +17,9 @@ from tests.sim_ipam.clusters import (
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.replica import Replica
 from tests.sim_ipam.world import World, peer_name
-from weave_ipam.core.documents import ClaimQuestion, Message
-from weave_ipam.core.options import Observer
-from weave_ipam.core.results import Left, Reclaimed
+from weave_ipam.core.values.documents import ClaimQuestion, Message
+from weave_ipam.core.values.options import Observer
+from weave_ipam.core.values.results import Left, Reclaimed
 from weave_model.errors import Absent, Conflict
 from weave_model.peer import PeerName
 from weave_model.prefix import Family

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.sim_ipam.world import World, address_of, addresses_of, peer_name, pod
-from weave_ipam.core.options import Consensus, Observer, Seeded
-from weave_ipam.core.results import Allocated, Claimed, Primed, Reclaimed
+from weave_ipam.core.values.options import Consensus, Observer, Seeded
+from weave_ipam.core.values.results import Allocated, Claimed, Primed, Reclaimed
 from weave_model.errors import Conflict, Exhausted
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis

@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim_ipam.clusters import cluster, fill, seeds, twins
 from tests.sim_ipam.world import World
-from weave_ipam.core.options import Agreed, Consensus, FamilyOptions, Observer
+from weave_ipam.core.values.options import Agreed, Consensus, FamilyOptions, Observer
 from weave_model.errors import Conflict
 from weave_model.prefix import Prefix
 

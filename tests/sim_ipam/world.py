@@ -15,9 +15,9 @@ from tests.sim_ipam.mesh import Mesh
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Disk, Peer, Speed
 from tests.sim_ipam.replica import copy_of
-from weave_ipam.core.options import FamilyOptions, InitMode, Options
-from weave_ipam.core.results import Allocated, InUse
 from weave_ipam.core.ring.view import View
+from weave_ipam.core.values.options import FamilyOptions, InitMode, Options
+from weave_ipam.core.values.results import Allocated, InUse
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address

@@ -14,13 +14,13 @@ import pytest
 
 from weave_ipam.codec.store import STATE_FORMAT, state_of
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import TOPIC_PAXOS, TOPIC_RING
-from weave_ipam.core.effects import Effect, ReadFence, RegisterReturn
-from weave_ipam.core.options import FamilyOptions, Options, Seeded
-from weave_ipam.core.results import Allocated, PeerInfo, Result
-from weave_ipam.driver import Owner
+from weave_ipam.core.values.documents import TOPIC_PAXOS, TOPIC_RING
+from weave_ipam.core.values.effects import Effect, ReadFence, RegisterReturn
+from weave_ipam.core.values.options import FamilyOptions, Options, Seeded
+from weave_ipam.core.values.results import Allocated, PeerInfo, Result
+from weave_ipam.driver.owner import Owner
+from weave_ipam.driver.wall_clock import WallClock
 from weave_ipam.testing.cluster import pod_key
-from weave_ipam.wall_clock import WallClock
 from weave_model.attachment import Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix

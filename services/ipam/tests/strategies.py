@@ -3,7 +3,7 @@
 from hypothesis import strategies as st
 
 from weave_ipam.codec.values import MAX_EPOCH
-from weave_ipam.core.documents import (
+from weave_ipam.core.values.documents import (
     AcceptorState,
     Acknowledgement,
     Ballot,
@@ -13,7 +13,7 @@ from weave_ipam.core.documents import (
     SpaceDenied,
     SpaceRequest,
 )
-from weave_ipam.core.records import Allocation
+from weave_ipam.core.values.records import Allocation
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix

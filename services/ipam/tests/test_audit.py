@@ -1,9 +1,9 @@
 """Leaks, conflicts and unknown containers are distinguished. Only dead attachments are freed."""
 
-from weave_ipam.audit import YOUNG_S, Finding, Kind, Remedy, audit
-from weave_ipam.core.records import Allocation
-from weave_ipam.core.results import AddressConflict
-from weave_ipam.router_client import Attachment
+from weave_ipam.audit.findings import YOUNG_S, Finding, Kind, Remedy, audit
+from weave_ipam.audit.router_client import Attachment
+from weave_ipam.core.values.records import Allocation
+from weave_ipam.core.values.results import AddressConflict
 from weave_ipam.testing.cluster import pod_key
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, Workload
 from weave_model.peer import PeerName

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from services.ipam.tests.owner_bench import Bench
 from services.ipam.tests.test_loop import bench  # noqa: F401
-from weave_ipam.auditor import Auditor
-from weave_ipam.router_client import Attachment, RouterClient
+from weave_ipam.audit.auditor import Auditor
+from weave_ipam.audit.router_client import Attachment, RouterClient
 from weave_model.attachment import Workload
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from weave_ipam.core.options import Consensus
+from weave_ipam.core.values.options import Consensus
 from weave_ipam.testing.cluster import IpamNode, cluster, code_of, seeded
 from weave_model.prefix import Prefix
 from weave_runtime.testing import RedisServer

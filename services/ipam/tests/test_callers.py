@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from weave_ipam import callers as module
-from weave_ipam.callers import Callers
-from weave_ipam.core.effects import RequestId
-from weave_ipam.core.results import Primed
+from weave_ipam.core.values.effects import RequestId
+from weave_ipam.core.values.results import Primed
+from weave_ipam.driver import callers as module
+from weave_ipam.driver.callers import Callers
 from weave_ipam.errors import Overloaded
 from weave_ipam.testing.cluster import pod_key
 from weave_model.errors import Invalid

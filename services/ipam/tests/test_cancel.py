@@ -14,15 +14,15 @@ import pytest
 import weave_ipam.core.takeover.claimant
 from services.ipam.tests.owner_bench import ME, Alone, Bench, SlowBackend, steps
 from weave.ipam.v1 import ipam_pb2
-from weave_ipam.assembly import Node
-from weave_ipam.auditor import Auditor
+from weave_ipam.audit.auditor import Auditor
+from weave_ipam.audit.router_client import Attachment, RouterClient
 from weave_ipam.codec.store import STATE_FORMAT
 from weave_ipam.config import Config
-from weave_ipam.core.effects import Effect, ReadReturns, WriteFence
-from weave_ipam.core.results import PeerInfo
-from weave_ipam.driver import Owner
-from weave_ipam.router_client import Attachment, RouterClient
-from weave_ipam.service import IpamService
+from weave_ipam.core.values.effects import Effect, ReadReturns, WriteFence
+from weave_ipam.core.values.results import PeerInfo
+from weave_ipam.driver.owner import Owner
+from weave_ipam.service.servicer import IpamService
+from weave_ipam.start.node import Node
 from weave_ipam.testing.cluster import pod_key
 from weave_model.attachment import Workload
 from weave_model.peer import PeerName

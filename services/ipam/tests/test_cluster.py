@@ -14,9 +14,9 @@ from typing import Any
 import grpc
 import pytest
 
-import weave_ipam.auditor
+import weave_ipam.audit.auditor
 from weave.ipam.v1 import ipam_pb2
-from weave_ipam.core.options import Agreed, Observer, Seeded
+from weave_ipam.core.values.options import Agreed, Observer, Seeded
 from weave_ipam.testing.cluster import (
     TIMEOUT_S,
     IpamNode,
@@ -267,8 +267,8 @@ async def test_cancelled_and_released_calls_leave_nothing(
 async def test_addresses_of_dead_pods_are_freed_automatically(
     cluster: MakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(weave_ipam.auditor, "FIRST_AUDIT_S", 0.0)
-    monkeypatch.setattr(weave_ipam.auditor, "AUDIT_PERIOD_S", 0.05)
+    monkeypatch.setattr(weave_ipam.audit.auditor, "FIRST_AUDIT_S", 0.0)
+    monkeypatch.setattr(weave_ipam.audit.auditor, "AUDIT_PERIOD_S", 0.05)
     async with cluster(1) as made:
         node = made.nodes[0]
         node.attach({"alive": await node.address("alive")})

@@ -23,7 +23,8 @@ from weave_ipam.codec.documents import (
 )
 from weave_ipam.codec.messages import MAX_REASON, decode_message, encode_message
 from weave_ipam.codec.values import prefix_to_proto
-from weave_ipam.core.documents import (
+from weave_ipam.core.pool.advice import MAX_ADVICE
+from weave_ipam.core.values.documents import (
     TOPIC_PAXOS,
     TOPIC_RING,
     TOPIC_SPACE,
@@ -35,7 +36,6 @@ from weave_ipam.core.documents import (
     SpaceDenied,
     Unreadable,
 )
-from weave_ipam.core.pool.advice import MAX_ADVICE
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis, RingDocument

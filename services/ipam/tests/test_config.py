@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from weave_ipam.config import Config, GuessedConsensus
-from weave_ipam.core.options import Agreed, Consensus, Observer, Seeded
+from weave_ipam.core.values.options import Agreed, Consensus, Observer, Seeded
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_runtime.configuration.config import ConfigError, describe, load, load_or_exit

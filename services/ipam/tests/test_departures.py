@@ -6,9 +6,9 @@ import asyncio
 import random
 from typing import Any
 
-from weave_ipam.core.results import Reclaimed
-from weave_ipam.departures import Departures
-from weave_ipam.gossip_client import Peer
+from weave_ipam.core.values.results import Reclaimed
+from weave_ipam.mesh.gossip_client import Peer
+from weave_ipam.removal.deleted_nodes import Departures
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
 

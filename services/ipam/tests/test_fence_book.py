@@ -7,13 +7,19 @@ from typing import Any, cast
 
 import pytest
 
-from weave_ipam import fence_book
+from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns
-from weave_ipam.core.documents import Fence, Registration
-from weave_ipam.core.effects import Effect, ReadFence, ReadReturns, RegisterReturn, WriteFence
-from weave_ipam.driver import Owner
-from weave_ipam.effect_runner import EffectRunner
-from weave_ipam.gossip_client import GossipClient
+from weave_ipam.core.values.documents import Fence, Registration
+from weave_ipam.core.values.effects import (
+    Effect,
+    ReadFence,
+    ReadReturns,
+    RegisterReturn,
+    WriteFence,
+)
+from weave_ipam.driver.owner import Owner
+from weave_ipam.mesh.effect_runner import EffectRunner
+from weave_ipam.mesh.gossip_client import GossipClient
 from weave_ipam.testing.mesh import Coordinated
 from weave_model.errors import Aborted
 from weave_model.peer import PeerName

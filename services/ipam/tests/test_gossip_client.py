@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from weave_ipam.gossip_client import Document, DocumentKey, GossipClient, Peer
+from weave_ipam.mesh.gossip_client import Document, DocumentKey, GossipClient, Peer
 from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
 from weave_model.errors import NotReady

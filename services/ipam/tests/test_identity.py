@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_ipam.identity import (
+from weave_ipam.start.identity import (
     BOOT,
     Boot,
     boot_of,

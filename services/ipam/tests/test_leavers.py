@@ -3,8 +3,8 @@
 import asyncio
 
 from weave.ipam.v1 import ipam_pb2
-from weave_ipam import leavers
-from weave_ipam.gossip_client import Peer
+from weave_ipam.mesh.gossip_client import Peer
+from weave_ipam.removal import leavers
 from weave_ipam.testing.cluster import TIMEOUT_S, cluster, numbered, seeded, small
 from weave_runtime.testing.waiting import eventually
 

@@ -10,11 +10,11 @@ import pytest
 
 from services.ipam.tests.owner_bench import RANGE, TIMEOUT_S, Bench, SlowBackend, bench, steps
 from weave_ipam.codec.store import STATE_FORMAT, state_of
-from weave_ipam.core.documents import TOPIC_RING
-from weave_ipam.core.effects import Publish
-from weave_ipam.core.options import DEFAULT_QUARANTINE_S
-from weave_ipam.core.records import State
-from weave_ipam.core.results import Released
+from weave_ipam.core.values.documents import TOPIC_RING
+from weave_ipam.core.values.effects import Publish
+from weave_ipam.core.values.options import DEFAULT_QUARANTINE_S
+from weave_ipam.core.values.records import State
+from weave_ipam.core.values.results import Released
 from weave_ipam.errors import StillWaiting
 from weave_ipam.testing.cluster import pod_key
 from weave_model.attachment import Workload

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from services.ipam.tests.owner_bench import ME, RANGE, Bench, bench
 from weave_ipam.codec.documents import encode_ring
-from weave_ipam.mesh_inputs import MeshInputs, seen_documents, seen_key
+from weave_ipam.mesh.inputs import MeshInputs, seen_documents, seen_key
 from weave_ipam.testing.cluster import numbered
 from weave_model.ring import Epoch, Genesis, RingDocument
 

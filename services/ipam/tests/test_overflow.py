@@ -1,8 +1,8 @@
 """Registrations that have no room in the key that earlier releases read."""
 
-from weave_ipam import fence_book
+from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns, encode_returns
-from weave_ipam.core.documents import Fence, Registration
+from weave_ipam.core.values.documents import Fence, Registration
 from weave_ipam.testing.cluster import cluster, seeded
 from weave_model.peer import PeerName
 from weave_runtime.testing.waiting import eventually

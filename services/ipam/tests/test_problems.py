@@ -6,7 +6,7 @@ import pytest
 
 from weave.ipam.v1.ipam_pb2 import GetStatusResponse
 from weave_ipam.core.status import NEVER_REACHED
-from weave_ipam.problems import problems
+from weave_ipam.service.problems import problems
 from weave_model.problem import Severity
 
 

@@ -8,9 +8,10 @@ from collections.abc import Callable
 import pytest
 
 from weave.ipam.v1 import ipam_pb2
-from weave_ipam import assembly, fence_book
+from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns
-from weave_ipam.core.documents import Fence
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.start import node as assembly
 from weave_ipam.testing.cluster import TIMEOUT_S, IpamNode, cluster, pod_key, seeded
 from weave_model.ring import Epoch
 from weave_runtime.rpc.messages import write_key

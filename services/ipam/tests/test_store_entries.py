@@ -6,11 +6,11 @@ from hypothesis import strategies as st
 
 from services.ipam.tests import strategies as own
 from weave_ipam.codec.store import entries_of, for_ranges, state_of
-from weave_ipam.core import records
-from weave_ipam.core.documents import AcceptorState
-from weave_ipam.core.effects import Effect, Persist
-from weave_ipam.core.records import Allocation, Record, State
 from weave_ipam.core.ring.lives import Lives
+from weave_ipam.core.values import records
+from weave_ipam.core.values.documents import AcceptorState
+from weave_ipam.core.values.effects import Effect, Persist
+from weave_ipam.core.values.records import Allocation, Record, State
 from weave_ipam.errors import StateDamaged
 from weave_ipam.testing.cluster import pod_key
 from weave_ipam.testing.stored_state import with_records

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import cast
 
-from weave_ipam.gossip_client import GossipClient, Peer
-from weave_ipam.unmet_peers import DELETED_FOR_S, UnmetPeers
+from weave_ipam.mesh.gossip_client import GossipClient, Peer
+from weave_ipam.removal.unmet_peers import DELETED_FOR_S, UnmetPeers
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
 

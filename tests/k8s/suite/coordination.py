@@ -15,11 +15,11 @@ from tests.waiting import wait_until
 from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import configmap, receipts, uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_ipam import fence_book
-from weave_ipam.core.documents import Fence, Registration
-from weave_ipam.core.effects import ReadReturns, RegisterReturn
+from weave_ipam.codec import fence_book
 from weave_ipam.core.ring.own_life import READ_AGAIN_S
-from weave_ipam.effect_runner import EffectRunner
+from weave_ipam.core.values.documents import Fence, Registration
+from weave_ipam.core.values.effects import ReadReturns, RegisterReturn
+from weave_ipam.mesh.effect_runner import EffectRunner
 from weave_kubernetes import api
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import FakeApiServer

@@ -14,10 +14,10 @@ from tests.lab.kubernetes import API, PODS, Cluster, pod_object
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave_gossip.kubernetes.configmap import decode_key, encode_key
-from weave_ipam import fence_book
+from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns, encode_genesis, encode_returns
-from weave_ipam.core.documents import Fence, Registration
 from weave_ipam.core.takeover.round import LOOK_AGAIN_S
+from weave_ipam.core.values.documents import Fence, Registration
 from weave_kubernetes.survey import NODES, is_served
 from weave_lab import Lab, LabSpec, traffic
 from weave_model.peer import PeerName

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from weave_ipam.core.options import (
+from weave_ipam.core.values.options import (
     DEFAULT_QUARANTINE_S,
     Agreed,
     Consensus,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 
 from weave.ipam.v1.ipam_pb2_grpc import add_IpamServicer_to_server
-from weave_ipam.assembly import Node
 from weave_ipam.config import Config
-from weave_ipam.metrics import collector
-from weave_ipam.service import IpamService
+from weave_ipam.service.metrics import collector
+from weave_ipam.service.servicer import IpamService
+from weave_ipam.start.node import Node
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer

@@ -6,8 +6,8 @@ import random
 from dataclasses import replace
 
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import TOPIC_SPACE, TOPICS_NEEDED, SpaceAdvice
-from weave_ipam.core.effects import (
+from weave_ipam.core.values.documents import TOPIC_SPACE, TOPICS_NEEDED, SpaceAdvice
+from weave_ipam.core.values.effects import (
     Answer,
     Effect,
     Persist,
@@ -16,9 +16,9 @@ from weave_ipam.core.effects import (
     RegisterReturn,
     RequestId,
 )
-from weave_ipam.core.options import FamilyOptions, Options, Seeded
-from weave_ipam.core.records import State
-from weave_ipam.core.results import Allocated, InUse, PeerInfo
+from weave_ipam.core.values.options import FamilyOptions, Options, Seeded
+from weave_ipam.core.values.records import State
+from weave_ipam.core.values.results import Allocated, InUse, PeerInfo
 from weave_ipam.testing.stored_state import with_records
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, ContainerId, Workload
 from weave_model.peer import PeerName

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 import weave_ipam.core.ring.limits
-from weave_ipam.core.documents import AcceptorState, Ballot
 from weave_ipam.core.ring.genesis import MAX_SEEDS, differing
 from weave_ipam.core.ring.limits import document_fault
 from weave_ipam.core.ring.paxos import MAX_ROUND, acceptor_fault
+from weave_ipam.core.values.documents import AcceptorState, Ballot
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Block, Genesis, RingDocument

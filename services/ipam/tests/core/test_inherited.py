@@ -5,20 +5,20 @@ from __future__ import annotations
 from services.ipam.tests.core.test_allocator import ME, POD, RANGE, started
 from services.ipam.tests.core.test_refusals import NOW, OTHER, OTHER_POD, hosts
 from services.ipam.tests.core.test_unfit import records
-from weave_ipam.core.documents import (
+from weave_ipam.core.pool.space import Space
+from weave_ipam.core.requests.ledger import Ledger
+from weave_ipam.core.values.documents import (
     TOPIC_PAXOS,
     AcceptorState,
 )
-from weave_ipam.core.effects import Quarantine, RequestId
-from weave_ipam.core.options import Consensus, FamilyOptions, Options
-from weave_ipam.core.pool.space import Space
-from weave_ipam.core.records import (
+from weave_ipam.core.values.effects import Quarantine, RequestId
+from weave_ipam.core.values.options import Consensus, FamilyOptions, Options
+from weave_ipam.core.values.records import (
     Allocation,
     QuarantineRecord,
     State,
 )
-from weave_ipam.core.requests.ledger import Ledger
-from weave_ipam.core.results import Released
+from weave_ipam.core.values.results import Released
 from weave_model.attachment import Workload
 from weave_model.prefix import Family, Prefix
 

@@ -2,10 +2,10 @@
 
 import random
 
-from weave_ipam.core.options import Agreed
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.paxos import AcceptorState
+from weave_ipam.core.values.options import Agreed
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis

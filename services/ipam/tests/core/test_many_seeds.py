@@ -2,11 +2,11 @@
 
 import random
 
-from weave_ipam.core.documents import AcceptorState
-from weave_ipam.core.options import Agreed
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.results import PeerInfo
 from weave_ipam.core.ring.initial import Initial
+from weave_ipam.core.values.documents import AcceptorState
+from weave_ipam.core.values.options import Agreed
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.results import PeerInfo
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 

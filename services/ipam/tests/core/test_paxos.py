@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import random
 
-from weave_ipam.core.documents import AcceptorState, Ballot
-from weave_ipam.core.options import Consensus
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.paxos import Election
+from weave_ipam.core.values.documents import AcceptorState, Ballot
+from weave_ipam.core.values.options import Consensus
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis

@@ -9,13 +9,13 @@ import pytest
 import weave_ipam.core.requests.queue
 from services.ipam.tests.core.test_allocator import ME, POD, RANGE, started
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import SpaceDenied, SpaceRequest
-from weave_ipam.core.effects import Answer, Note, RequestId, SendMessage
-from weave_ipam.core.listening import MEET_S
-from weave_ipam.core.options import Consensus, FamilyOptions, Observer, Options, Seeded
 from weave_ipam.core.pool.space import MAX_CURSORS, Space
-from weave_ipam.core.records import State
-from weave_ipam.core.results import Allocated, Claimed, InUse, PeerInfo
+from weave_ipam.core.steps.listening import MEET_S
+from weave_ipam.core.values.documents import SpaceDenied, SpaceRequest
+from weave_ipam.core.values.effects import Answer, Note, RequestId, SendMessage
+from weave_ipam.core.values.options import Consensus, FamilyOptions, Observer, Options, Seeded
+from weave_ipam.core.values.records import State
+from weave_ipam.core.values.results import Allocated, Claimed, InUse, PeerInfo
 from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.errors import Conflict, Invalid, NotReady
 from weave_model.peer import PeerName

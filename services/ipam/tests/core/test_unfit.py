@@ -8,7 +8,8 @@ from dataclasses import replace
 from services.ipam.tests.core.test_allocator import ME, POD, RANGE, started
 from services.ipam.tests.core.test_refusals import NOW, OTHER, OTHER_POD, answers, hosts
 from weave_ipam.core.allocator import Allocator
-from weave_ipam.core.documents import (
+from weave_ipam.core.pool.conflicts import RECOVERY_PAUSE_S
+from weave_ipam.core.values.documents import (
     TOPIC_RING,
     TOPICS_NEEDED,
     Fence,
@@ -16,14 +17,13 @@ from weave_ipam.core.documents import (
     SpaceDenied,
     SpaceRequest,
 )
-from weave_ipam.core.effects import Effect, Persist, RequestId, SendMessage
-from weave_ipam.core.options import Consensus, FamilyOptions, Options, Seeded
-from weave_ipam.core.pool.conflicts import RECOVERY_PAUSE_S
-from weave_ipam.core.records import (
+from weave_ipam.core.values.effects import Effect, Persist, RequestId, SendMessage
+from weave_ipam.core.values.options import Consensus, FamilyOptions, Options, Seeded
+from weave_ipam.core.values.records import (
     Record,
     State,
 )
-from weave_ipam.core.results import Allocated, PeerInfo
+from weave_ipam.core.values.results import Allocated, PeerInfo
 from weave_model.attachment import Workload
 from weave_model.errors import Conflict, NotReady
 from weave_model.peer import PeerName

@@ -2,10 +2,10 @@
 
 | module | what it converts |
 |---|---|
-| `rpc` | messages of the gRPC interface |
 | `documents` | the documents of all peers |
 | `messages` | messages to one peer |
 | `coordination` | values in Coordination |
+| `fence_book` | the keys of Coordination that fences and registrations share |
 | `store` | the entries of the store |
 | `values` | what several of them contain |
 

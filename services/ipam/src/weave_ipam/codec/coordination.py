@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from weave.ipam.v1 import ring_pb2
 from weave_ipam.codec.values import MAX_EPOCH, genesis_from_proto, parse
-from weave_ipam.core.documents import Registration
+from weave_ipam.core.values.documents import Registration
 from weave_model.peer import PeerName
 from weave_model.ring import Epoch, Genesis
 

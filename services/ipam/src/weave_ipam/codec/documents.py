@@ -12,8 +12,9 @@ from weave_ipam.codec.values import (
     prefixes_to_proto,
     read_epoch,
 )
-from weave_ipam.core import documents
-from weave_ipam.core.documents import (
+from weave_ipam.core.pool.advice import MAX_ADVICE
+from weave_ipam.core.values import documents
+from weave_ipam.core.values.documents import (
     AcceptorState,
     Ballot,
     DocumentValue,
@@ -21,7 +22,6 @@ from weave_ipam.core.documents import (
     SpaceAdvice,
     Unreadable,
 )
-from weave_ipam.core.pool.advice import MAX_ADVICE
 from weave_model.peer import PeerName
 from weave_model.ring import Block, Claim, Ended, Grant, Received, RingDocument
 

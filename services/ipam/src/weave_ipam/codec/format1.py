@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from weave.ipam.v1 import ring_pb2
 from weave.ipam.v1.format1_pb2 import Format1
 from weave_ipam.codec.values import parse
-from weave_ipam.core.documents import Fence
+from weave_ipam.core.values.documents import Fence
 from weave_model.peer import PEER_NAME_BYTES, PeerName
 from weave_model.ring import FIRST, Epoch
 

@@ -10,7 +10,7 @@ from weave_ipam.codec.values import (
     prefixes_to_proto,
     read_epoch,
 )
-from weave_ipam.core.documents import (
+from weave_ipam.core.values.documents import (
     Acknowledgement,
     ClaimQuestion,
     Message,

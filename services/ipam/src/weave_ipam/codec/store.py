@@ -9,10 +9,10 @@ from weave.ipam.v1 import state_pb2
 from weave_ipam.codec import format1
 from weave_ipam.codec.documents import decode_acceptor, decode_ring, encode_acceptor, encode_ring
 from weave_ipam.codec.values import parse, prefix_from_proto, prefixes_to_proto
-from weave_ipam.core import records
-from weave_ipam.core.documents import AcceptorState, family_key, family_of_key
-from weave_ipam.core.records import Allocation, Record, State
 from weave_ipam.core.ring.widening import fits
+from weave_ipam.core.values import records
+from weave_ipam.core.values.documents import AcceptorState, family_key, family_of_key
+from weave_ipam.core.values.records import Allocation, Record, State
 from weave_ipam.errors import StateDamaged
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Invalid

@@ -17,17 +17,17 @@ import random
 from collections.abc import Iterable, Mapping
 
 from weave_ipam.core.assembly import assemble
-from weave_ipam.core.clock import SteadyClock
-from weave_ipam.core.coordination_inputs import CoordinationInputs
-from weave_ipam.core.effects import Answer, Effect, RequestId
-from weave_ipam.core.gossip_inputs import GossipInputs
-from weave_ipam.core.options import Options
-from weave_ipam.core.progress import Progress
-from weave_ipam.core.records import Allocation, State
+from weave_ipam.core.inputs.coordination import CoordinationInputs
+from weave_ipam.core.inputs.gossip import GossipInputs
 from weave_ipam.core.requests.checks import by_family, check_requested
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest
-from weave_ipam.core.results import InUse, Released, Status
 from weave_ipam.core.status import describe
+from weave_ipam.core.steps.progress import Progress
+from weave_ipam.core.values.clock import SteadyClock
+from weave_ipam.core.values.effects import Answer, Effect, RequestId
+from weave_ipam.core.values.options import Options
+from weave_ipam.core.values.records import Allocation, State
+from weave_ipam.core.values.results import InUse, Released, Status
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid, NotReady
 from weave_model.peer import PeerName

@@ -5,13 +5,8 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from weave_ipam.core.documents import AcceptorState
-from weave_ipam.core.effects import Effect
 from weave_ipam.core.leaving import Leaving
-from weave_ipam.core.options import Options
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
-from weave_ipam.core.records import State
 from weave_ipam.core.requests.allocations import Allocations
 from weave_ipam.core.requests.ledger import Ledger
 from weave_ipam.core.requests.queue import RequestQueue
@@ -20,6 +15,11 @@ from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.takeover.takeovers import Takeovers
+from weave_ipam.core.values.documents import AcceptorState
+from weave_ipam.core.values.effects import Effect
+from weave_ipam.core.values.options import Options
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.records import State
 from weave_model.prefix import Family, subtract
 
 

@@ -4,12 +4,12 @@ when the receivers have them.
 
 from __future__ import annotations
 
-from weave_ipam.core.clock import earlier
-from weave_ipam.core.effects import Answer, Effect, RequestId
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
-from weave_ipam.core.results import Left
 from weave_ipam.core.ring.own_life import OwnLife
+from weave_ipam.core.values.clock import earlier
+from weave_ipam.core.values.effects import Answer, Effect, RequestId
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.results import Left
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from weave_ipam.core.effects import Effect, Note, Persist, Severity
-from weave_ipam.core.options import Options
-from weave_ipam.core.records import DocumentGone, DocumentRecord, Record, State
 from weave_ipam.core.ring.widening import fits, resized
+from weave_ipam.core.values.effects import Effect, Note, Persist, Severity
+from weave_ipam.core.values.options import Options
+from weave_ipam.core.values.records import DocumentGone, DocumentRecord, Record, State
 
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest
 from weave_ipam.core.requests.queue import RequestQueue
-from weave_ipam.core.results import AddressConflict, FamilyStatus, Share, Status
 from weave_ipam.core.takeover.takeovers import Takeovers
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.results import AddressConflict, FamilyStatus, Share, Status
 from weave_model.prefix import Prefix
 
 ALL_UNREACHABLE = "all IP ranges owned by unreachable peers - use 'rmpeer' if they are dead"

@@ -14,7 +14,7 @@ import grpc
 
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave_ipam.config import Config, Init
-from weave_ipam.core.options import Consensus, Seeded
+from weave_ipam.core.values.options import Consensus, Seeded
 from weave_ipam.testing.gossip import FakeGossip
 from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
 from weave_ipam.testing.router import Attached, FakeRouter

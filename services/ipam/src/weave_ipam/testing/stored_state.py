@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from weave_ipam.core.records import (
+from weave_ipam.core.values.records import (
     AcceptorRecord,
     AllocationGone,
     AllocationRecord,

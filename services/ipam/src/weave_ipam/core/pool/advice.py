@@ -6,9 +6,9 @@ The count is late and rounded, so that it rarely changes. A wrong choice costs o
 
 from __future__ import annotations
 
-from weave_ipam.core.documents import TOPIC_SPACE, SpaceAdvice, family_key
-from weave_ipam.core.effects import Effect, Publish
 from weave_ipam.core.pool.space import Space
+from weave_ipam.core.values.documents import TOPIC_SPACE, SpaceAdvice, family_key
+from weave_ipam.core.values.effects import Effect, Publish
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 

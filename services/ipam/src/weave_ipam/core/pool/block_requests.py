@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from weave_ipam.core.documents import SpaceDenied
+from weave_ipam.core.values.documents import SpaceDenied
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.advice import Advice
 from weave_ipam.core.pool.block_requests import Donors
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.ring.view import Title, View
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 

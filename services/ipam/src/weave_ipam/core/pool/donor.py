@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from weave_ipam.core.documents import SpaceDenied, SpaceRequest
-from weave_ipam.core.effects import Effect, SendMessage
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool import grant_sizes
 from weave_ipam.core.pool.block_requests import ANSWER_S
 from weave_ipam.core.pool.space import Space
 from weave_ipam.core.ring.changes import give
 from weave_ipam.core.ring.ring import Ring
+from weave_ipam.core.values.documents import SpaceDenied, SpaceRequest
+from weave_ipam.core.values.effects import Effect, SendMessage
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import RingDocument

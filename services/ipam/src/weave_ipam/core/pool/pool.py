@@ -6,20 +6,6 @@ from __future__ import annotations
 
 import random
 
-from weave_ipam.core.documents import (
-    TOPIC_PAXOS,
-    TOPIC_RING,
-    TOPIC_SPACE,
-    AcceptorState,
-    DocumentValue,
-    DocumentVersion,
-    SpaceAdvice,
-    SpaceRequest,
-    Unreadable,
-)
-from weave_ipam.core.effects import Effect, SendMessage
-from weave_ipam.core.options import FamilyOptions
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.advice import MAX_ADVICE, Advice
 from weave_ipam.core.pool.block_requests import BlockRequests
 from weave_ipam.core.pool.candidates import Candidates
@@ -32,6 +18,20 @@ from weave_ipam.core.ring.paxos import acceptor_fault
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.ring.view import Title
 from weave_ipam.core.ring.widening import probe_addresses
+from weave_ipam.core.values.documents import (
+    TOPIC_PAXOS,
+    TOPIC_RING,
+    TOPIC_SPACE,
+    AcceptorState,
+    DocumentValue,
+    DocumentVersion,
+    SpaceAdvice,
+    SpaceRequest,
+    Unreadable,
+)
+from weave_ipam.core.values.effects import Effect, SendMessage
+from weave_ipam.core.values.options import FamilyOptions
+from weave_ipam.core.values.peers import Peers
 from weave_model.attachment import NODE_CONTAINER_ID
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, subtract

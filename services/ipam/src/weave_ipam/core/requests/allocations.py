@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from weave_ipam.core.effects import Effect, Note, Persist, Severity
 from weave_ipam.core.pool.pool import Pool
-from weave_ipam.core.records import Allocation, QuarantineGone, QuarantineRecord, Record
 from weave_ipam.core.requests.ledger import Ledger
-from weave_ipam.core.results import InUse
+from weave_ipam.core.values.effects import Effect, Note, Persist, Severity
+from weave_ipam.core.values.records import Allocation, QuarantineGone, QuarantineRecord, Record
+from weave_ipam.core.values.results import InUse
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey, Workload
 from weave_model.prefix import Family, Prefix
 

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from weave_ipam.core.options import FamilyOptions
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.pool.space import allocatable
-from weave_ipam.core.records import Allocation
 from weave_ipam.core.requests.kinds import AllocateRequest, Waiting
 from weave_ipam.core.requests.ledger import Ledger
-from weave_ipam.core.results import Allocated, IssuedAddress
+from weave_ipam.core.values.options import FamilyOptions
+from weave_ipam.core.values.records import Allocation
+from weave_ipam.core.values.results import Allocated, IssuedAddress
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import Conflict, DomainError, Exhausted, Invalid
 from weave_model.prefix import Family, Prefix, format_address

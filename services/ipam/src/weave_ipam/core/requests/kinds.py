@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from weave_ipam.core.effects import RequestId
+from weave_ipam.core.values.effects import RequestId
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.prefix import Family, Prefix
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from weave_ipam.core.records import (
+from weave_ipam.core.values.records import (
     Allocation,
     AllocationGone,
     AllocationRecord,

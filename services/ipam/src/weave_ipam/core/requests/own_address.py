@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from weave_ipam.core.pool.pool import Pool
-from weave_ipam.core.records import Allocation
 from weave_ipam.core.requests.kinds import Waiting
+from weave_ipam.core.values.records import Allocation
 from weave_model.attachment import NODE_CONTAINER_ID
 from weave_model.prefix import Family, Prefix
 

@@ -6,10 +6,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from weave_ipam.core.effects import Answer, Effect, RequestId
 from weave_ipam.core.pool.donor import Needs
 from weave_ipam.core.pool.pool import Pool
-from weave_ipam.core.records import Allocation
 from weave_ipam.core.requests.allocations import Allocations
 from weave_ipam.core.requests.checks import (
     allocated,
@@ -22,7 +20,9 @@ from weave_ipam.core.requests.checks import (
 )
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest, Waiting
 from weave_ipam.core.requests.own_address import lost_addresses
-from weave_ipam.core.results import Claimed, Result
+from weave_ipam.core.values.effects import Answer, Effect, RequestId
+from weave_ipam.core.values.records import Allocation
+from weave_ipam.core.values.results import Claimed, Result
 from weave_model.attachment import NODE_CONTAINER_ID
 from weave_model.errors import DomainError, NotReady
 from weave_model.prefix import Family, Prefix

@@ -8,13 +8,13 @@ import random
 from collections.abc import Collection
 from dataclasses import replace
 
-from weave_ipam.core.documents import TOPIC_PAXOS, AcceptorState, family_key
-from weave_ipam.core.effects import Effect, Persist, ProposeGenesis, Publish
-from weave_ipam.core.options import Agreed, Consensus, InitMode, Observer, Seeded
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.records import AcceptorRecord, GenesisRecord
 from weave_ipam.core.ring.limits import incompatible
 from weave_ipam.core.ring.paxos import Election
+from weave_ipam.core.values.documents import TOPIC_PAXOS, AcceptorState, family_key
+from weave_ipam.core.values.effects import Effect, Persist, ProposeGenesis, Publish
+from weave_ipam.core.values.options import Agreed, Consensus, InitMode, Observer, Seeded
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.records import AcceptorRecord, GenesisRecord
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from itertools import islice
 
-from weave_ipam.core.documents import Fence
-from weave_ipam.core.effects import (
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.effects import (
     Effect,
     Persist,
     WriteFence,
 )
-from weave_ipam.core.records import EndedOrderRecord, EndedRecord
+from weave_ipam.core.values.records import EndedOrderRecord, EndedRecord
 from weave_model.peer import PeerName
 from weave_model.ring import FIRST, Ended, Epoch, RingDocument
 

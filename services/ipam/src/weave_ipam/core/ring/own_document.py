@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from weave_ipam.core.documents import TOPIC_RING, family_key
-from weave_ipam.core.effects import Effect, Note, Persist, Publish, Severity
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.records import DocumentRecord
 from weave_ipam.core.ring.changes import Standing, held, settle
 from weave_ipam.core.ring.genesis import differing, seeds_within
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.view import View
 from weave_ipam.core.ring.widening import resized
+from weave_ipam.core.values.documents import TOPIC_RING, family_key
+from weave_ipam.core.values.effects import Effect, Note, Persist, Publish, Severity
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.records import DocumentRecord
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, subtract
 from weave_model.ring import Claim, Ended, Epoch, RingDocument

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import random
 
-from weave_ipam.core.documents import Fence, Registration
-from weave_ipam.core.effects import (
+from weave_ipam.core.ring.lives import Lives
+from weave_ipam.core.values.documents import Fence, Registration
+from weave_ipam.core.values.effects import (
     Effect,
     Note,
     ReadFence,
@@ -17,8 +18,7 @@ from weave_ipam.core.effects import (
     Severity,
     WriteFence,
 )
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.ring.lives import Lives
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.ring import FIRST, Ended, Epoch
 

@@ -21,8 +21,8 @@ import random
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
-from weave_ipam.core.documents import AcceptorState, Ballot
 from weave_ipam.core.ring.genesis import MAX_SEEDS
+from weave_ipam.core.values.documents import AcceptorState, Ballot
 from weave_model.peer import PeerName
 from weave_model.ring import Genesis
 

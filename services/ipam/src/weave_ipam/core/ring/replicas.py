@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from weave_ipam.core.documents import UNVERSIONED, DocumentVersion, Unreadable
 from weave_ipam.core.ring import widening
 from weave_ipam.core.ring.genesis import differing
 from weave_ipam.core.ring.limits import document_fault, incompatible
 from weave_ipam.core.ring.lives import Lives
+from weave_ipam.core.values.documents import UNVERSIONED, DocumentVersion, Unreadable
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import FIRST, Epoch, Genesis, RingDocument

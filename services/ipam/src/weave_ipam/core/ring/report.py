@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from weave_ipam.core.documents import TOPIC_RING, DocumentVersion, family_key
-from weave_ipam.core.effects import Effect, Note, Quarantine, RingChanged, Severity
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.view import Segment, View
+from weave_ipam.core.values.documents import TOPIC_RING, DocumentVersion, family_key
+from weave_ipam.core.values.effects import Effect, Note, Quarantine, RingChanged, Severity
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, subtract
 from weave_model.ring import OwnedBlock, RingView

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from weave_ipam.core.documents import AcceptorState, DocumentVersion, Unreadable
-from weave_ipam.core.effects import Effect, Note, Severity
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.changes import held, renewed
 from weave_ipam.core.ring.genesis import differing, standing
 from weave_ipam.core.ring.initial import Initial
@@ -16,6 +13,9 @@ from weave_ipam.core.ring.own_document import OwnDocument
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.report import RingReport
 from weave_ipam.core.ring.view import View, compute_view
+from weave_ipam.core.values.documents import AcceptorState, DocumentVersion, Unreadable
+from weave_ipam.core.values.effects import Effect, Note, Severity
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, cover
 from weave_model.ring import FIRST, Claim, Ended, Epoch, Genesis, RingDocument

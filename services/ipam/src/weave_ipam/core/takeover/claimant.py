@@ -10,13 +10,20 @@ import random
 from collections.abc import Collection
 from itertools import chain
 
-from weave_ipam.core.documents import ClaimQuestion, Fence
-from weave_ipam.core.effects import Effect, Note, ReadFence, ReadReturns, SendMessage, Severity
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.ring.changes import give, take
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.takeover.round import ASK_AGAIN_S, Round
+from weave_ipam.core.values.documents import ClaimQuestion, Fence
+from weave_ipam.core.values.effects import (
+    Effect,
+    Note,
+    ReadFence,
+    ReadReturns,
+    SendMessage,
+    Severity,
+)
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, overlap, subtract
 from weave_model.ring import FIRST, Claim, Ended, RingDocument

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import random
 
-from weave_ipam.core.documents import Fence
-from weave_ipam.core.effects import Effect, ReadFence
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.own_life import OwnLife
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.effects import Effect, ReadFence
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 
 # On average, one of the peers looks after this time.

@@ -8,12 +8,19 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from weave_ipam.core.documents import Fence
-from weave_ipam.core.effects import Answer, Effect, ReadFence, RemovePeer, RequestId, WriteFence
-from weave_ipam.core.peers import Peers
-from weave_ipam.core.results import Reclaimed
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.takeover.claimant import Claimant
+from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.effects import (
+    Answer,
+    Effect,
+    ReadFence,
+    RemovePeer,
+    RequestId,
+    WriteFence,
+)
+from weave_ipam.core.values.peers import Peers
+from weave_ipam.core.values.results import Reclaimed
 from weave_model.errors import Absent, Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, overlap

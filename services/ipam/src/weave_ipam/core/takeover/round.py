@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from weave_ipam.core.documents import Acknowledgement
+from weave_ipam.core.values.documents import Acknowledgement
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, subtract
 from weave_model.ring import Claim, Epoch

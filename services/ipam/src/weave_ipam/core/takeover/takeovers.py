@@ -6,10 +6,6 @@ import random
 from collections.abc import Mapping
 from dataclasses import replace
 
-from weave_ipam.core.clock import earlier
-from weave_ipam.core.documents import Acknowledgement, ClaimQuestion
-from weave_ipam.core.effects import Effect, SendMessage
-from weave_ipam.core.peers import Peers
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.own_life import OwnLife
@@ -17,6 +13,10 @@ from weave_ipam.core.ring.view import Title
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.fence_check import FenceCheck
 from weave_ipam.core.takeover.removals import Removals
+from weave_ipam.core.values.clock import earlier
+from weave_ipam.core.values.documents import Acknowledgement, ClaimQuestion
+from weave_ipam.core.values.effects import Effect, SendMessage
+from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, cover, intersect
 from weave_model.ring import Epoch

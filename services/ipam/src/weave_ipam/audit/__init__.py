@@ -1,0 +1,1 @@
+"""The audit compares allocations with the kernel, and repairs leaks and conflicts."""

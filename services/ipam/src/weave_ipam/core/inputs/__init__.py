@@ -1,0 +1,1 @@
+"""The shell passes news from gossip and from Coordination to these methods."""

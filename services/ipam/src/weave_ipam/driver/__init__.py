@@ -1,0 +1,1 @@
+"""One task gives the core its inputs, stores the changes, and answers callers."""

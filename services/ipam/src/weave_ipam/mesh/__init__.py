@@ -1,0 +1,1 @@
+"""These modules connect the core to gossip: to documents, messages and Coordination."""

@@ -1,0 +1,1 @@
+"""ipam serves gRPC calls, metrics and its list of problems."""

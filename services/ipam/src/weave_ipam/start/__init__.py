@@ -1,0 +1,1 @@
+"""ipam finds its name, range and stored state, and connects its parts."""
