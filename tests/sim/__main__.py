@@ -9,6 +9,7 @@ import time
 import traceback
 from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 from tests.sim.trouble import run_trouble
 
@@ -24,7 +25,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     started = time.monotonic()
     failed = []
     seeds = range(options.seed, options.seed + options.seeds)
-    with ProcessPoolExecutor(options.workers) as pool:
+    with ProcessPoolExecutor(options.workers, get_context("fork")) as pool:
         runs = {seed: pool.submit(_run, seed, options.peers, options.seconds) for seed in seeds}
         for seed, run in runs.items():
             line, passed = run.result()

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from itertools import chain
+from multiprocessing import get_context
 from pathlib import Path
 from typing import NamedTuple
 
@@ -115,7 +116,7 @@ def main() -> int:
     began, used_before = time.monotonic(), processor_time()
     commit = commit_of() if options.state is not None else ""
     record = Record(options.state, commit, options.ops, options.seed)
-    with ProcessPoolExecutor(options.workers, initializer=prepare) as pool:
+    with ProcessPoolExecutor(options.workers, get_context("fork"), initializer=prepare) as pool:
         runs = chain.from_iterable(
             pool.map(partial(run, operations=options.ops, with_digest=with_digest), seeds)
             for seeds, with_digest in batches(record, options.seeds, with_digests=options.digests)

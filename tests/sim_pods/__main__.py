@@ -3,6 +3,7 @@
 import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 from tests.sim_pods.cluster import Cluster
 
@@ -23,7 +24,7 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=1)
     parser.add_argument("--workers", type=int, default=1)
     options, failed = parser.parse_args(), 0
-    with ProcessPoolExecutor(options.workers) as pool:
+    with ProcessPoolExecutor(options.workers, get_context("fork")) as pool:
         for lines in filter(
             None, pool.map(failure, range(options.seed, options.seed + options.seeds))
         ):
