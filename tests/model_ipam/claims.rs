@@ -4,9 +4,9 @@
 //! again has a new number. It also names the life that wrote it. That life must be the latest one,
 //! and the claim must name the earlier ones as over.
 
+use crate::defects::Defect;
 use crate::protocol::Protocol;
-use crate::scopes::Defect;
-use crate::state::{Acknowledgement, Addresses, Epochs, Peer, State, Victim, write};
+use crate::state::{Acknowledgement, Addresses, Epochs, Peer, Round, State, Victim, write};
 
 impl Protocol {
     /// Is `k` asked by `i`, and has it seen what for?
@@ -18,7 +18,7 @@ impl Protocol {
             && asked.claim != 0
             && seen.claim != 0
             && seen.claims == asked.claims
-            && claimant.acknowledged[k] <= peer.documents[k].epoch
+            && claimant.round.acknowledged[k] <= peer.documents[k].epoch
     }
 
     /// The peer `from` answers the claim in the document of `to` that it holds. It names what
@@ -28,9 +28,9 @@ impl Protocol {
         let mut owned = self.owned(peer, from, to);
         if self.defect != Defect::Rivals {
             if from < to {
-                owned |= peer.free;
+                owned |= peer.round.free;
             } else {
-                peer.free &= !asked.claim;
+                peer.round.free &= !asked.claim;
             }
         }
         Acknowledgement {
@@ -48,8 +48,8 @@ impl Protocol {
         let peer = &mut state.peers[message.to as usize];
         let own = peer.documents[message.to as usize];
         if own.claim != 0 && (message.number == own.claims || self.defect == Defect::Stale) {
-            peer.free &= !message.owned;
-            peer.acknowledged[message.from as usize] = message.epoch + 1;
+            peer.round.free &= !message.owned;
+            peer.round.acknowledged[message.from as usize] = message.epoch + 1;
         }
     }
 
@@ -66,27 +66,6 @@ impl Protocol {
         self.defect == Defect::Impatient || !(0..self.peers).any(is_late)
     }
 
-    /// Has every living peer acknowledged the claim, and every removed one that is back?
-    pub fn is_acknowledged(&self, state: &State, i: usize) -> bool {
-        let peer = &state.peers[i];
-        (0..self.peers).filter(|&k| k != i).all(|k| {
-            let ended = self.ended(peer, k);
-            let is_living = peer.documents[k].epoch >= ended;
-            let needed = peer.documents[k].epoch.max(ended);
-            let record = state.records[k];
-            let is_back = ended > 0 && record.registered > ended;
-            let is_asked = (is_living && self.defect != Defect::Hasty) || is_back;
-            let is_confirmed = record.epoch >= ended || self.defect == Defect::Unconfirmed;
-            // If the claimant reads a later fence than it knew, its claim begins again.
-            let is_news = !is_living && !is_back && record.epoch > ended;
-            let answer = peer.acknowledged[k];
-            let is_unnamed = answer > needed + 1 && self.defect != Defect::Unnamed;
-            let is_outlived = record.registered > answer && self.defect != Defect::Outlived;
-            let has_answered = answer > needed && !is_unnamed && !is_outlived;
-            is_confirmed && !is_news && (!is_asked || has_answered)
-        })
-    }
-
     /// Begins to collect acknowledgements. The document names the ended lives, so each peer that
     /// answers knows them.
     pub fn begin_claim(&self, peer: &mut Peer, i: usize, claim: Addresses) {
@@ -99,8 +78,14 @@ impl Protocol {
             own.claims += 1;
             own.ended = ended;
         });
-        peer.free = claim;
-        peer.acknowledged = Epochs::default();
+        // A claim that begins again keeps its addresses, so a newer document may name some of them.
+        let stamps = std::array::from_fn(|k| {
+            let document = &peer.documents[k];
+            let is_outside = document.named() & claim == 0 || self.defect == Defect::Overlapping;
+            if k != i && self.counts(peer, k) && is_outside { document.stamp } else { 0 }
+        });
+        peer.round = Round { free: claim, stamps, ..Round::default() };
+        peer.recording.is_final = false;
     }
 
     /// A claim is over. `gained` is the claimant's now.
@@ -109,8 +94,8 @@ impl Protocol {
             own.blocks |= gained;
             own.claim = 0;
         });
-        peer.free = 0;
-        peer.acknowledged = Epochs::default();
+        peer.round = Round::default();
+        peer.recording.is_final = false;
         self.settle(peer, i);
     }
 }

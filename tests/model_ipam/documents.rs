@@ -1,7 +1,7 @@
 //! What a peer concludes from the documents that it holds, and how it updates its own one.
 
+use crate::defects::Defect;
 use crate::protocol::Protocol;
-use crate::scopes::Defect;
 use crate::state::{Addresses, Grant, PEERS, Peer, write};
 
 impl Protocol {
@@ -44,30 +44,33 @@ impl Protocol {
             .fold(0, |found, k| found | peer.documents[k].claim)
     }
 
-    /// Brings the own document up to date: lists what was granted, drops grants that have arrived.
+    /// The grants of the donor `k` that the peer has not listed and may list, in their order.
+    pub fn offers(&self, peer: &Peer, i: usize, k: usize) -> impl Iterator<Item = Grant> {
+        let (own, donor) = (&peer.documents[i], &peer.documents[k]);
+        let is_new = move |grant: &Grant| {
+            let is_known = own.received[k] >= (donor.epoch, grant.number);
+            grant.number > 0
+                && (grant.to as usize, grant.epoch) == (i, own.epoch)
+                && (!is_known || self.defect == Defect::Twice)
+                && (self.counts(peer, k) || self.defect == Defect::Legacy)
+        };
+        let mut grants = donor.grants;
+        grants.sort_by_key(|grant| grant.number);
+        let is_unclaimed = move |grant: &Grant| grant.address & self.claimed(peer, i) == 0;
+        grants.into_iter().filter(is_new).take_while(is_unclaimed)
+    }
+
+    /// Brings the own document up to date: drops grants that have arrived, and lists what was
+    /// granted unless the peer is bound.
     pub fn settle(&self, peer: &mut Peer, i: usize) {
         let seen = *peer;
         let own = seen.documents[i];
         let mut next = own;
-        let busy = self.claimed(&seen, i);
-        for k in (0..self.peers).filter(|&k| k != i) {
-            let donor = &seen.documents[k];
-            if self.defect != Defect::Legacy && !self.counts(&seen, k) {
-                continue;
-            }
-            let mut grants = donor.grants;
-            grants.sort_by_key(|grant| grant.number);
-            for grant in grants.iter().filter(|grant| grant.number > 0) {
-                let place = (donor.epoch, grant.number);
-                let is_known = own.received[k] >= place && self.defect != Defect::Twice;
-                if grant.to as usize != i || grant.epoch != own.epoch || is_known {
-                    continue;
+        if !seen.is_bound || self.defect == Defect::Unrecorded {
+            for k in (0..self.peers).filter(|&k| k != i) {
+                for grant in self.offers(&seen, i, k) {
+                    next.list(k, seen.documents[k].epoch, grant);
                 }
-                if grant.address & busy != 0 {
-                    break;
-                }
-                next.blocks |= grant.address;
-                next.received[k] = next.received[k].max(place);
             }
         }
         for grant in next.grants.iter_mut().filter(|grant| grant.number > 0) {

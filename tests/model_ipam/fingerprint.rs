@@ -3,14 +3,18 @@
 //! It packs the large parts by hand, which is faster than the derived hash. The patterns name
 //! all fields, so the compiler rejects a new field that is missing here.
 
-use crate::gossip::Cluster;
-use crate::state::{ASIDE, Document, Grant, Image, PEERS, Peer, State};
+use crate::gossip::Published;
+use crate::state::{
+    ASIDE, Document, Grant, Image, PEERS, Peer, Record, Recording, Round, Stamp, State,
+};
 use std::hash::{Hash, Hasher};
 
 /// Equal for states that differ in nothing that a step depends on. Of versions and of the numbers
-/// of claims only the order matters.
-pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
-    let State { peers, records, removed, begun, image, sent, granted, left } = state;
+/// of claims only the order matters, and of a stamp only whether Coordination still has it.
+pub fn fingerprint(state: &State, published: &[Published]) -> u64 {
+    let State { peers, records, removed, begun, image, sent, granted, stamp: _, has_lost, left } =
+        state;
+    let age = |k: usize, stamp: Stamp| u8::from(stamp != 0) << u8::from(stamp != records[k].stamp);
     let mut sent = *sent;
     // For each writer, each number that occurs is one bit.
     let (mut versions, mut claims) = ([0; PEERS], [0; PEERS]);
@@ -31,32 +35,46 @@ pub fn fingerprint(Cluster { state, published }: &Cluster) -> u64 {
         message.number = rank(claims[message.to as usize], message.number);
     }
     let mut sum = Folded(0);
-    let copy = (*image != Image::None).then(|| &peers[ASIDE]);
-    let machines = peers[..left.peers.into()].iter().chain(copy);
-    for Peer { is_up, victim, documents, ended, acknowledged, free } in machines {
+    let of =
+        |k: usize, each: &Document| of_document(each, versions[k], claims[k], age(k, each.stamp));
+    let copy = match *image {
+        Image::None => None,
+        Image::Stored(i) | Image::Refused(i) | Image::Reached(i) => Some((i.into(), &peers[ASIDE])),
+    };
+    for (i, peer) in peers[..left.peers.into()].iter().enumerate().chain(copy) {
+        let Peer { is_up, victim, documents, ended, is_bound, is_former, round, recording } = peer;
+        let Round { acknowledged, free, stamps, is_decided, awaited } = round;
+        let Recording { stamp, offers, is_final, has_read, confirmed } = recording;
         for (writer, document) in documents[..left.peers.into()].iter().enumerate() {
-            sum.write_u64(of_document(document, versions[writer], claims[writer]));
+            sum.write_u64(of(writer, document));
         }
+        let flags = [is_bound, is_former, is_decided, is_final, has_read, has_lost];
+        let flags = flags.iter().fold(0, |found, &&flag| found << 1 | u8::from(flag));
+        let matches = std::array::from_fn(|k| age(k, stamps[k]) & 1);
+        sum.write_u64(join([flags, *awaited, *confirmed, age(i, *stamp)], matches));
+        sum.write_u64(join(offers.map(|each| each.0), offers.map(|each| each.1)));
         sum.write_u64(join(*ended, *acknowledged));
         sum.write_u64(join([*is_up as u8, *victim as u8, *free, *granted], *removed));
     }
     for each in published {
-        let writer = usize::from(each.writer);
         sum.write_u8(each.writer);
-        sum.write_u64(of_document(&each.document, versions[writer], claims[writer]));
+        sum.write_u64(of(each.writer.into(), &each.document));
     }
-    (records, u32::from_le_bytes(*begun), image, sent, left).hash(&mut sum);
+    for &Record { epoch, registered, stamp, holdings } in records {
+        sum.write_u64(join([epoch, registered, stamp.min(1), holdings], [0; 4]));
+    }
+    (u32::from_le_bytes(*begun), image, sent, left).hash(&mut sum);
     sum.finish()
 }
 
-fn of_document(document: &Document, all_versions: u64, all_claims: u64) -> u64 {
-    let Document { version, epoch, blocks, grants, made, received, claim, claims, ended } =
+fn of_document(document: &Document, all_versions: u64, all_claims: u64, age: u8) -> u64 {
+    let Document { version, epoch, blocks, grants, made, received, claim, claims, ended, stamp: _ } =
         *document;
     let [first, second, third] =
         grants.map(|Grant { number, address, to, epoch }| [number, address, to, epoch]);
     let words = [
         join([rank(all_versions, version), rank(all_claims, claims), epoch, blocks], ended),
-        join([made, claim, 0, 0], first),
+        join([made, claim, age, 0], first),
         join(second, third),
         join(received.map(|each| each.0), received.map(|each| each.1)),
     ];

@@ -1,6 +1,7 @@
 //! The documents on their way. Each version that a peer has published may reach each other peer at
 //! any later time, or never. A peer ignores a version that is older than the one it holds.
 
+use crate::fingerprint::fingerprint;
 use crate::state::{Document, Image, State};
 use crate::steps::Step;
 use std::fmt;
@@ -27,6 +28,10 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    pub fn fingerprint(&self) -> u64 {
+        fingerprint(&self.state, &self.published)
+    }
+
     /// The cluster after a step that has led to `state`.
     pub fn after(&self, state: State) -> Cluster {
         let peers = usize::from(state.left.peers);

@@ -3,9 +3,10 @@
 //! A peer may be removed while it runs. It continues as before until it reads its fence, or gets a
 //! document that names its life as over. Then it stops, registers its next life, and begins it.
 
+use crate::defects::Defect;
 use crate::protocol::Protocol;
-use crate::scopes::Defect;
-use crate::state::{ASIDE, Document, Peer, Record, State, Victim, write};
+use crate::releases::strip;
+use crate::state::{ASIDE, Document, Peer, Record, State, UNMATCHED, Victim, write};
 
 impl Protocol {
     /// Is there a life of the peer that no fence has ended?
@@ -20,9 +21,15 @@ impl Protocol {
             state.removed[victim] = latest_life(state, victim) + 1;
         }
         let epoch = state.removed[victim];
-        state.records[victim] = Record { epoch, registered: 0 };
-        write(&mut state.peers[by], by, |own| own.ended[victim] = epoch);
-        self.settle(&mut state.peers[by], by);
+        state.records[victim] = Record { epoch, ..Record::default() };
+        let peer = &mut state.peers[by];
+        let claim = peer.documents[by].claim;
+        write(peer, by, |own| own.ended[victim] = epoch);
+        if claim != 0 {
+            // A record that is under way has not waited for this victim.
+            self.begin_claim(peer, by, claim);
+        }
+        self.settle(peer, by);
     }
 
     /// The real peer removes only a peer that it does not reach. In the model that may be any peer.
@@ -68,6 +75,13 @@ impl Protocol {
         self.register(state, i);
     }
 
+    /// What is left of a peer when its process ends.
+    pub fn disk(&self, peer: &Peer, i: usize) -> Peer {
+        let Peer { documents, ended, is_bound, is_former, .. } = *peer;
+        let forgets = self.defect == Defect::Forgetful && documents[i].stamp == 0;
+        Peer { documents, ended, is_bound: is_bound && !forgets, is_former, ..Peer::default() }
+    }
+
     /// A peer reads its record before anything else. If it was removed, its next life begins
     /// without space.
     pub fn restart(&self, state: &mut State, i: usize) {
@@ -75,10 +89,18 @@ impl Protocol {
         let peer = &mut state.peers[i];
         peer.is_up = true;
         let own = peer.documents[i];
+        peer.is_bound |= record.stamp != 0 && record.registered == own.epoch + 1 && !peer.is_former;
         if record.epoch > own.epoch && self.defect != Defect::Revenant {
             begin_life(peer, i, record.epoch);
         } else if own.claim != 0 {
+            // This may be a copy, whose original has completed the claim under the same stamp.
+            if own.stamp != 0 && self.defect != Defect::Abandoned {
+                peer.documents[i].stamp = UNMATCHED;
+            }
             self.end_claim(peer, i, 0);
+        }
+        if peer.is_former {
+            strip(state);
         }
         self.register(state, i);
         self.settle(&mut state.peers[i], i);
@@ -89,7 +111,10 @@ impl Protocol {
             // Both machines with one name reach Coordination.
             let life = state.peers[i].documents[i].epoch.max(state.original(i).documents[i].epoch);
             state.begun[i] = state.begun[i].max(life);
-            state.records[i].registered = state.records[i].registered.max(life + 1);
+            let record = &mut state.records[i];
+            if record.registered <= life {
+                *record = Record { epoch: record.epoch, registered: life + 1, ..Record::default() };
+            }
         }
     }
 
@@ -98,8 +123,8 @@ impl Protocol {
     pub fn lose_state(&self, state: &mut State, i: usize, from: usize) {
         state.left.lost_states -= 1;
         let (lost, restored) = (state.peers[i].documents[i], state.peers[from].documents[i]);
-        let mut peer = Peer { is_up: true, ..Peer::default() };
-        peer.documents[0].blocks = self.universe;
+        let (documents, is_former) = (self.first_documents(state.left), state.peers[i].is_former);
+        let mut peer = Peer { is_up: true, is_former, documents, ..Peer::default() };
         let mut own = Document { epoch: state.records[i].registered, ..Document::default() };
         own.ended[i] = own.epoch;
         if self.defect == Defect::Trusting {
@@ -116,8 +141,9 @@ fn latest_life(state: &State, i: usize) -> u8 {
     state.begun[i].max(state.original(i).documents[i].epoch)
 }
 
-/// Writes the first document of the life `epoch`, without blocks, grants or a claim.
+/// Writes the first document of the life `epoch`, without blocks, grants, a claim or a stamp.
 fn begin_life(peer: &mut Peer, i: usize, epoch: u8) {
+    (peer.is_bound, peer.round, peer.recording) = Default::default();
     write(peer, i, |own| {
         let Document { version, received, claims, ended, .. } = *own;
         *own = Document { version, epoch, received, claims, ended, ..Document::default() };

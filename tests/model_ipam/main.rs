@@ -3,46 +3,53 @@
 //! `make model` runs it, and README.md describes it. It uses the standard library only.
 
 mod claims;
+mod decisions;
+mod defects;
 mod documents;
 mod fingerprint;
 mod gossip;
+mod healing;
 mod histories;
+mod holdings;
 mod invariants;
 mod lives;
 mod protocol;
 mod reduction;
+mod releases;
+mod scope;
 mod scopes;
 mod search;
 mod state;
 mod steps;
 mod walks;
 
+use defects::Defect;
 use fingerprint::fingerprint;
-use gossip::Cluster;
 use protocol::Protocol;
 use reduction::{Moves, all_moves, necessary_moves};
-use scopes::{Defect, Scope};
+use scope::Scope;
 use search::{Outcome, Search};
 use state::State;
 use std::collections::HashSet;
 use std::process::ExitCode;
+use steps::Step;
 
 /// A search without a cap must end before this many states.
 const MOST: usize = 10_000_000;
 /// Random histories in each scope, without and with the large scopes.
 const WALKS: [usize; 2] = [20_000, 500_000];
 
-fn explore(scope: Scope, defect: Defect, limit: usize) -> Outcome {
-    Search::new(scope, defect, necessary_moves).run(limit, invariants::check)
+fn explore(scope: Scope, start: &[Step], defect: Defect, limit: usize) -> Outcome {
+    Search::new(scope, defect, necessary_moves).after(start).run(limit, invariants::checker())
 }
 
 /// Returns whether the search reaches the same results with and without the reduction.
 fn is_reduced_correctly(scope: Scope) -> bool {
     let [(all, expected), (reduced, found)] = [all_moves as Moves, necessary_moves].map(|moves| {
-        let mut results = HashSet::new();
+        let (mut results, mut check) = (HashSet::new(), invariants::checker());
         let outcome = Search::new(scope, Defect::None, moves).run(MOST, |protocol, state| {
             results.insert(result(protocol, *state));
-            invariants::check(protocol, state)
+            check(protocol, state)
         });
         (outcome, results)
     });
@@ -68,7 +75,7 @@ fn result(protocol: &Protocol, mut state: State) -> u64 {
         (peer.documents, peer.ended) = Default::default();
         (peer.documents[i], peer.ended[i]) = (own, if peer.is_up { ended } else { 0 });
     }
-    fingerprint(&Cluster { state, published: Vec::new() })
+    fingerprint(&state, &[])
 }
 
 /// Returns whether a search has found a fault, as it must.
@@ -84,9 +91,9 @@ fn finds(title: &str, Outcome { states, seconds, fault, .. }: Outcome) -> bool {
 }
 
 /// Returns whether the invariants hold. Without a `cap`, the search must also visit all states.
-fn holds(scope: Scope, cap: Option<usize>) -> bool {
+fn holds(scope: Scope, start: &[Step], cap: Option<usize>) -> bool {
     let Outcome { states, depth, seconds, is_complete, fault } =
-        explore(scope, Defect::None, cap.unwrap_or(MOST));
+        explore(scope, start, Defect::None, cap.unwrap_or(MOST));
     let extent = if is_complete { "all of them" } else { "not all" };
     println!("{scope}: {states} states ({extent}), depth {depth}, {seconds:.1} s");
     if let Some((text, way)) = fault {
@@ -130,16 +137,23 @@ fn main() -> ExitCode {
         is_sound &= is_reduced_correctly(scope);
     }
     for &(defect, scope) in scopes::PLANTED {
-        is_sound &= finds(&format!("without one rule ({defect:?})"), explore(scope, defect, MOST));
+        is_sound &=
+            finds(&format!("without one rule ({defect:?})"), explore(scope, &[], defect, MOST));
     }
-    for &scope in scopes::KNOWN_LIMITS {
-        is_sound &= finds("known limit of the protocol", explore(scope, Defect::None, MOST));
+    for &(defect, scope, start) in scopes::DEEP {
+        let title = format!("after {} given steps, without one rule ({defect:?})", start().len());
+        is_sound &= finds(&title, explore(scope, &start(), defect, MOST));
+        is_sound &= holds(scope, &start(), None);
+    }
+    for &(scope, start) in scopes::KNOWN_LIMITS {
+        is_sound &=
+            finds("known limit of the protocol", explore(scope, &start(), Defect::None, MOST));
     }
     for &scope in scopes::COMPLETE {
-        is_sound &= holds(scope, None);
+        is_sound &= holds(scope, &[], None);
     }
     for &scope in if cap.is_some() { scopes::LARGE } else { &[] } {
-        is_sound &= holds(scope, cap);
+        is_sound &= holds(scope, &[], cap);
     }
     for &defect in scopes::FOUND_BY_WALKS {
         let outcome = walks::walk(scopes::WALKED[0], defect, WALKS[0]);

@@ -13,7 +13,8 @@
 //! A copy of a disk may start at any later time. It meets the original, and both run until the
 //! operator stops the copy. In the meantime the other peers reach one of the two at a time.
 
-use crate::scopes::{Defect, Scope};
+use crate::defects::Defect;
+use crate::scope::Scope;
 use crate::state::*;
 use crate::steps::Step;
 
@@ -28,17 +29,25 @@ impl Protocol {
         Protocol { peers: scope.peers.into(), universe: (1 << scope.addresses) - 1, defect }
     }
 
-    /// Peer 0 owns everything, and all peers know that.
+    /// Peer 0 owns everything, the bound peers have recorded, and all peers know that.
     pub fn start(&self, scope: Scope) -> State {
-        let mut state = State { left: scope, ..State::default() };
-        for record in &mut state.records[..self.peers] {
-            record.registered = 1;
-        }
-        for peer in &mut state.peers[..self.peers] {
-            peer.is_up = true;
-            peer.documents[0].blocks = self.universe;
+        let mut state = State { left: scope, stamp: 1, ..State::default() };
+        let documents = self.first_documents(scope);
+        for (i, &Document { stamp, blocks, .. }) in documents[..self.peers].iter().enumerate() {
+            let is_bound = stamp != 0;
+            let holdings = if is_bound { blocks } else { 0 };
+            state.records[i] = Record { epoch: 0, registered: 1, stamp, holdings };
+            state.peers[i] = Peer { is_up: true, is_bound, documents, ..Peer::default() };
         }
         state
+    }
+
+    pub fn first_documents(&self, scope: Scope) -> [Document; PEERS] {
+        std::array::from_fn(|i| Document {
+            blocks: if i == 0 { self.universe } else { 0 },
+            stamp: Stamp::from(i < scope.bound.into()),
+            ..Document::default()
+        })
     }
 
     pub fn take(&self, before: &State, step: Step) -> State {
@@ -46,10 +55,7 @@ impl Protocol {
         match step {
             Step::Crash(i) => {
                 state.left.crashes -= 1;
-                state.peers[i].is_up = false;
-                state.peers[i].victim = Victim::No;
-                state.peers[i].acknowledged = Epochs::default();
-                state.peers[i].free = 0;
+                state.peers[i] = self.disk(&before.peers[i], i);
             }
             Step::Restart(i) => self.restart(&mut state, i),
             Step::Receive { to, what } => {
@@ -99,14 +105,16 @@ impl Protocol {
             Step::Deliver(place) => {
                 self.deliver(&mut state, before.sent[place].expect("a message"))
             }
-            Step::Complete(i) => {
-                let gained = state.peers[i].free & !self.owned(&state.peers[i], i, PEERS);
-                self.end_claim(&mut state.peers[i], i, gained);
-            }
+            Step::Record(i) => self.record(&mut state, i),
+            Step::Read(i) => self.read(&mut state, i),
+            Step::Finish { peer, reaches_donors } => self.finish(&mut state, peer, reaches_donors),
+            Step::Check(i) => state.peers[i].recording.confirmed = self.check(before, i),
+            Step::Complete(i) => self.complete(&mut state, i),
             Step::LoseState { peer, from } => self.lose_state(&mut state, peer, from),
             Step::LoseRecords => {
                 state.left.lost_records -= 1;
                 state.records = Default::default();
+                state.has_lost = self.defect == Defect::Reachable;
             }
             Step::Register(i) => self.register(&mut state, i),
             Step::WriteAgain { by, victim } => {
@@ -118,8 +126,7 @@ impl Protocol {
             }
             Step::CopyDisk(i) => {
                 state.left.copies -= 1;
-                let Peer { documents, ended, .. } = before.peers[i];
-                state.peers[ASIDE] = Peer { documents, ended, ..Peer::default() };
+                state.peers[ASIDE] = self.disk(&before.peers[i], i);
                 state.image = Image::Stored(i as u8);
             }
             Step::StartCopy(i) => {
@@ -133,6 +140,9 @@ impl Protocol {
                 switch(&mut state, i);
             }
             Step::StopCopy(i) => self.stop_copy(&mut state, i),
+            Step::Rollback(i) => self.roll_back(&mut state, i),
+            Step::Strip(_) => self.strip_again(&mut state),
+            Step::Upgrade(i) => self.upgrade(&mut state, i),
         }
         state
     }

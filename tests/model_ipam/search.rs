@@ -1,12 +1,14 @@
 //! Visits the states of one scope, breadth first.
 
-use crate::fingerprint::{Plain, fingerprint};
+use crate::defects::Defect;
+use crate::fingerprint::Plain;
 use crate::gossip::{Cluster, Published};
 use crate::protocol::Protocol;
-use crate::reduction::Moves;
-use crate::scopes::{Defect, Scope};
+use crate::reduction::{Moves, all_steps};
+use crate::scope::Scope;
 use crate::state::State;
 use crate::steps::Step;
+use crate::walks::closest;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -38,13 +40,23 @@ impl Search {
         Search { protocol, first, moves }
     }
 
+    /// Makes the search begin after these steps.
+    pub fn after(mut self, way: &[Step]) -> Search {
+        for wanted in way {
+            let step = closest(&all_steps(&self.protocol, &self.first), wanted);
+            let state = self.protocol.take(&self.first.state, step.expect("a possible step"));
+            self.first = self.first.after(state);
+        }
+        self
+    }
+
     /// Calls `check` for each state, until it names a fault or `limit` states were seen.
     pub fn run(
         &self,
         limit: usize,
         mut check: impl FnMut(&Protocol, &State) -> Option<String>,
     ) -> Outcome {
-        let (began, number) = (Instant::now(), fingerprint(&self.first));
+        let (began, number) = (Instant::now(), self.first.fingerprint());
         let mut seen = Seen::from_iter([(number, number)]);
         let mut queue = VecDeque::from([(self.first.clone(), number, 0)]);
         let mut outcome = Outcome::default();
@@ -52,7 +64,7 @@ impl Search {
             outcome.depth = depth;
             for (_, state) in (self.moves)(&self.protocol, &cluster) {
                 let next = cluster.after(state);
-                let code = fingerprint(&next);
+                let code = next.fingerprint();
                 match seen.entry(code) {
                     Entry::Occupied(_) => continue,
                     Entry::Vacant(place) => place.insert(number),
@@ -79,7 +91,7 @@ impl Search {
         for &code in codes.iter().rev() {
             let (step, state) = (self.moves)(&self.protocol, &cluster)
                 .into_iter()
-                .find(|(_, state)| fingerprint(&cluster.after(*state)) == code)
+                .find(|(_, state)| cluster.after(*state).fingerprint() == code)
                 .expect("the move that the search took");
             way.extend(self.arrivals(&cluster.state, &state).filter(|each| *each != step));
             way.push(step);

@@ -1,7 +1,7 @@
 //! One state of the cluster. Time, address families and block sizes do not exist here: an address
 //! is a bit.
 
-use crate::scopes::Scope;
+use crate::scope::Scope;
 
 /// Peers in the model at most; a smaller scope leaves the last ones out.
 pub const PEERS: usize = 4;
@@ -12,6 +12,11 @@ const GRANTS: usize = 3;
 /// Acknowledgements in the network at most.
 const MESSAGES: usize = 3;
 
+/// A stamp that no holdings have.
+pub const UNMATCHED: Stamp = u8::MAX;
+
+/// Names one write of holdings, and never repeats. 0: none.
+pub type Stamp = u8;
 pub type Addresses = u8;
 pub type Epochs = [u8; PEERS];
 
@@ -41,6 +46,49 @@ pub struct Document {
     pub claims: u8,
     /// For each peer: its lives before this one are over.
     pub ended: Epochs,
+    /// The last record that this life has finished.
+    pub stamp: Stamp,
+}
+
+impl Document {
+    /// Takes a grant from the life `epoch` of `donor`.
+    pub fn list(&mut self, donor: usize, epoch: u8, grant: Grant) {
+        self.blocks |= grant.address;
+        self.received[donor] = self.received[donor].max((epoch, grant.number));
+    }
+
+    /// Its blocks, its open grants and its claim.
+    pub fn named(&self) -> Addresses {
+        self.grants.iter().fold(self.blocks | self.claim, |found, grant| found | grant.address)
+    }
+}
+
+/// A record that a process has begun. `stamp` 0: none.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
+pub struct Recording {
+    pub stamp: Stamp,
+    /// For each donor: its life, and the last of its grants that the write contained.
+    pub offers: [(u8, u8); PEERS],
+    /// The write came after the claim had begun and had waited. So the read may end that claim.
+    pub is_final: bool,
+    pub has_read: bool,
+    /// One bit for each donor whose life the read has confirmed.
+    pub confirmed: u8,
+}
+
+/// What a process knows of its current claim.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug)]
+pub struct Round {
+    /// Which life of each peer has acknowledged the claim, plus one; 0: none.
+    pub acknowledged: Epochs,
+    /// What no acknowledgement and no holdings have taken out of the claim.
+    pub free: Addresses,
+    /// The stamps of the documents that the claim was made outside of.
+    pub stamps: [Stamp; PEERS],
+    /// A read of Coordination has found an answer for each peer.
+    pub is_decided: bool,
+    /// One bit for each peer that may answer after that read. Only `Defect::Belated` sets one.
+    pub awaited: u8,
 }
 
 /// The answer to a claim.
@@ -76,10 +124,12 @@ pub struct Peer {
     /// The ended lives that any received document has named. They are stored, so an old document
     /// does not undo them.
     pub ended: Epochs,
-    /// Which life of each peer has acknowledged the current claim, plus one; 0: none.
-    pub acknowledged: Epochs,
-    /// What no acknowledgement has taken out of the claim.
-    pub free: Addresses,
+    /// This life has begun a record, so it lists grants only in records. It is stored.
+    pub is_bound: bool,
+    /// It runs release 0.4.0, which knows no holdings.
+    pub is_former: bool,
+    pub round: Round,
+    pub recording: Recording,
 }
 
 /// What Coordination says of a peer.
@@ -89,6 +139,9 @@ pub struct Record {
     pub epoch: u8,
     /// The registered life, plus one; 0: none.
     pub registered: u8,
+    /// The holdings of the registered life. `stamp` 0: none.
+    pub stamp: Stamp,
+    pub holdings: Addresses,
 }
 
 /// What has become of the copy of a peer's disk.
@@ -116,6 +169,10 @@ pub struct State {
     pub sent: [Option<Acknowledgement>; MESSAGES],
     /// The addresses that were ever granted.
     pub granted: Addresses,
+    /// The last stamp that any peer has used.
+    pub stamp: Stamp,
+    /// Coordination has lost its records. Only `Defect::Reachable` sets it.
+    pub has_lost: bool,
     /// How often each event may still happen.
     pub left: Scope,
 }

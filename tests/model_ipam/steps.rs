@@ -1,8 +1,8 @@
 //! The events of the model, and when each of them may happen.
 
+use crate::defects::Defect;
 use crate::gossip::Published;
 use crate::protocol::Protocol;
-use crate::scopes::Defect;
 use crate::state::{Addresses, Image, State, Victim, bits};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -45,6 +45,18 @@ pub enum Step {
     },
     /// The acknowledgement at this place of `State::sent` arrives.
     Deliver(usize),
+    /// The peer writes its holdings.
+    Record(usize),
+    /// The peer reads Coordination after that write. Only a scope with `pauses` has this step.
+    Read(usize),
+    /// The peer writes the document that ends its record. Without `pauses`, it also reads
+    /// Coordination before, and completes a decided claim afterwards.
+    Finish {
+        peer: usize,
+        reaches_donors: bool,
+    },
+    /// The peer checks its donors before the write. Only `Defect::Early` has this step.
+    Check(usize),
     Complete(usize),
     /// The peer starts without files, and gets its document from another one.
     LoseState {
@@ -62,6 +74,12 @@ pub enum Step {
     /// The other peers lose one of two machines with this name, and reach the other one.
     Switch(usize),
     StopCopy(usize),
+    /// The peer starts again with release 0.4.0.
+    Rollback(usize),
+    /// A peer of release 0.4.0 strips all holdings again.
+    Strip(usize),
+    /// A peer of release 0.4.0 starts again with the present one.
+    Upgrade(usize),
 }
 
 impl Protocol {
@@ -77,8 +95,11 @@ impl Protocol {
         let is_in_first_life = |i: usize| state.peers[i].documents[i].epoch == 0;
         let is_running =
             |i: usize| state.peers[i].is_up || is_in_first_life(i) || !self.lives(state, i);
-        // Without a fence or a later life, the records hold nothing that a step depends on.
-        let matters = state.records.iter().any(|record| record.epoch > 0 || record.registered > 1);
+        // A loss of first registrations alone only delays steps.
+        let matters = state
+            .records
+            .iter()
+            .any(|each| each.epoch > 0 || each.registered > 1 || each.stamp > 0);
         if state.left.lost_records > 0 && matters && (0..self.peers).all(is_running) {
             found.push(Step::LoseRecords);
         }
@@ -151,10 +172,11 @@ impl Protocol {
         if left.claims > 0 && peer.documents[i].claim == 0 && self.unowned(peer, i) != 0 {
             found.push(Step::Claim(i));
         }
-        let may_take = peer.documents[i].claim != 0 && peer.victim != Victim::CutOff;
-        if may_take && self.is_acknowledged(state, i) && self.has_waited(state, i) {
+        if self.can_complete(state, i) {
             found.push(Step::Complete(i));
         }
+        self.record_steps(state, i, found);
+        self.release_steps(state, i, found);
     }
 
     /// The fences of `victim` that `by` may write.

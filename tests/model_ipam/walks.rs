@@ -3,11 +3,12 @@
 //! Each history gives each kind of step its own weight, so some histories have slow documents and
 //! others have late faults (Groce et al., "Swarm Testing", 2012).
 
+use crate::defects::Defect;
 use crate::gossip::Cluster;
 use crate::invariants;
 use crate::protocol::Protocol;
 use crate::reduction::all_steps;
-use crate::scopes::{Defect, Scope};
+use crate::scope::Scope;
 use crate::search::Outcome;
 use crate::steps::Step;
 use std::mem::{Discriminant, discriminant};
@@ -92,7 +93,7 @@ fn follow(
             None => break,
         }
     }
-    (way, invariants::check(protocol, &cluster.state))
+    (way, invariants::checker()(protocol, &cluster.state))
 }
 
 /// Leaves out each step that the fault does not need.
@@ -113,7 +114,7 @@ fn shorten(
 }
 
 /// The possible step that is most like `wanted`. A shorter history has fewer versions of documents.
-fn closest(steps: &[Step], wanted: &Step) -> Option<Step> {
+pub fn closest(steps: &[Step], wanted: &Step) -> Option<Step> {
     steps.iter().rev().copied().find(|step| match (step, wanted) {
         (Step::Receive { to, what }, Step::Receive { to: receiver, what: old }) => {
             (to, what.writer) == (receiver, old.writer)
