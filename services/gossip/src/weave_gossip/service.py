@@ -252,14 +252,17 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
 class CoordinationService(gossip_pb2_grpc.CoordinationServicer):
     """Small values that all peers agree on."""
 
-    def __init__(self, coordination: Coordination) -> None:
+    def __init__(self, coordination: Coordination, *, is_local: bool = False) -> None:
         self._coordination = coordination
+        self._is_local = is_local
 
     async def Get(self, request: gossip_pb2.GetRequest, context: Context) -> gossip_pb2.GetResponse:
         entry = await self._coordination.get(request.key)
         if entry is None:
-            return gossip_pb2.GetResponse()
-        return gossip_pb2.GetResponse(exists=True, revision=entry.revision, value=entry.value)
+            return gossip_pb2.GetResponse(is_local=self._is_local)
+        return gossip_pb2.GetResponse(
+            exists=True, revision=entry.revision, value=entry.value, is_local=self._is_local
+        )
 
     async def CompareAndSwap(
         self, request: gossip_pb2.CompareAndSwapRequest, context: Context

@@ -210,9 +210,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             supervisor.start("metrics port", metrics_port.serve())
         secrets = SecretService(credentials if config.is_protected else ())
         why_not_joined = partial(cluster.why_not_joined, views) if cluster else str
-        async with _serving(
-            config, driver, gossip, CoordinationService(coordination), secrets, why_not_joined
-        ):
+        is_local = config.coordination.partition(":")[0] in ("", "file")
+        service = CoordinationService(coordination, is_local=is_local)
+        async with _serving(config, driver, gossip, service, secrets, why_not_joined):
             await supervisor.stopped()
 
 

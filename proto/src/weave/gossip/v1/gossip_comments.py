@@ -50,4 +50,5 @@ COMMENTS = {
     (4, 28, 2, 19): ' One sentence for each write, repair or check that keeps failing.\n',
     (4, 28, 2, 20): ' All problems of this service, with the root cause first. Other fields repeat some of them.\n',
     (4, 28, 2, 21): ' The same for the services host, remote and weave of this node, each as "service: text". It also\n names those that are down. Empty with `brief`.\n',
+    (4, 30, 2, 3): ' The back-end is a file of this machine, so other peers have other values.\n',
 }

@@ -1052,19 +1052,23 @@ class GetResponse(_message.Message):
     EXISTS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     VALUE_FIELD_NUMBER: _builtins.int
+    IS_LOCAL_FIELD_NUMBER: _builtins.int
     exists: _builtins.bool
     revision: _builtins.int
     value: _builtins.bytes
+    is_local: _builtins.bool
+    """The back-end is a file of this machine, so other peers have other values."""
     def __init__(
         self,
         *,
         exists: _builtins.bool = ...,
         revision: _builtins.int = ...,
         value: _builtins.bytes = ...,
+        is_local: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exists", b"exists", "revision", b"revision", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exists", b"exists", "is_local", b"is_local", "revision", b"revision", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
