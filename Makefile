@@ -250,9 +250,9 @@ chart: setup ## Write what follows from options and chart: lists of variables, t
 chart-test: setup ## Tests of the chart; builds Helm once, which takes minutes (or KUBE_BIN_DIR=...)
 	$(PYTEST) -n $(WORKERS) charts/weave-net/tests $(ARGS)
 
-sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=107000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
+sim-ipam: setup ## Random operations on the address rings of small clusters: SEED=300000001 SEEDS=200 OPS=1000; STATE=FILE continues an earlier run
 	$(if $(COMPILED)$(STATE),$(call compiled,ipam),$(BIN)/python) -m tests.sim_ipam \
-		--seed $(or $(SEED),107000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
+		--seed $(or $(SEED),300000001) --seeds $(or $(SEEDS),200) --ops $(or $(OPS),1000) \
 		--workers $(WORKERS) $(if $(STATE),--state $(abspath $(STATE))) $(ARGS)
 
 KERNEL_TESTS = .venv/bin/python -m pytest -q -p no:cacheprovider --color=no $(or $(TESTS),tests/debian_kernel tests/kernel/test_fast_path_tunnel.py tests/kernel/test_fast_path_outer.py)

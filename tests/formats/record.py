@@ -226,6 +226,10 @@ def record():
         sample["link-local groups"] = groups("ff15::1", "ff02::fb")
     if importlib.util.find_spec("weave_router.features.egress"):
         sample["egress"] = egress()
+    if importlib.util.find_spec("weave_ipam.mesh"):
+        sample["holdings"] = runpy.run_path(str(Path(__file__).with_name("holdings.py")))[
+            "sample"
+        ]()
     if importlib.util.find_spec("weave_host"):
         sample["host"] = host()
         module = runpy.run_path(str(Path(__file__).with_name("small_formats.py")))

@@ -71,6 +71,8 @@ BOOTS = 97_000_000
 SET_CLOCKS = 99_000_000
 # From this seed on, the peers run on Nodes of Kubernetes.
 NODES = 200_000_000
+# From this seed on, peers also fall silent with a new block, and Coordination loses their holdings.
+SILENT = 300_000_000
 SWARM_FACTORS = (0.0, 1.0, 1.0, 3.0, 10.0)
 # The share of clusters whose Coordination loses its records.
 LOSES_RECORDS = 0.3
@@ -180,6 +182,11 @@ class Chaos:
                 (2, self.callers.start_again),
                 (1, self.faults.restart_without_files),
                 (1, self.operators.restore_records),
+            ]
+        if self.seed >= SILENT:
+            operations += [
+                (2, self.operators.remove_beside_a_silent_peer),
+                (0.5, self.operators.strip_holdings),
             ]
         if self.stage.is_swarm:
             operations[2:] = [(w * self.rng.choice(SWARM_FACTORS), op) for w, op in operations[2:]]

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import NamedTuple
 
-from weave_ipam.core.values.documents import Fence
+from weave_ipam.core.values.documents import Fence, Holdings, Registration
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis
@@ -18,6 +20,7 @@ class Copy(NamedTuple):
     fences: dict[PeerName, Fence]
     returns: dict[PeerName, Epoch]
     geneses: dict[Family, Genesis]
+    holdings: Mapping[tuple[PeerName, Epoch], Holdings] = MappingProxyType({})
 
 
 @dataclass(slots=True)
@@ -28,6 +31,10 @@ class Coordination:
     # The registered life of each peer.
     returns: dict[PeerName, Epoch] = field(default_factory=dict)
     geneses: dict[Family, Genesis] = field(default_factory=dict)
+    # The holdings of each life. They count while that life is the registered one.
+    holdings: dict[tuple[PeerName, Epoch], Holdings] = field(default_factory=dict)
+    # The number of times that each peer has written its holdings.
+    records: Counter[PeerName] = field(default_factory=Counter)
     # The last epoch in a fence of each peer, also after a loss of the records.
     removed: dict[PeerName, Epoch] = field(default_factory=dict)
     # Whether a peer gets the registrations of all peers when it has registered.
@@ -54,13 +61,36 @@ class Coordination:
 
     def copy(self) -> Copy:
         """Returns a copy of the current records."""
-        return Copy(dict(self.fences), dict(self.returns), dict(self.geneses))
+        return Copy(dict(self.fences), dict(self.returns), dict(self.geneses), dict(self.holdings))
 
     def restore(self, copy: Copy) -> None:
         """Replaces the records by those of an old copy."""
         self.fences = dict(copy.fences)
         self.returns = dict(copy.returns)
         self.geneses = dict(copy.geneses)
+        self.holdings = dict(copy.holdings)
+        self.changed()
+
+    def registrations(self) -> list[Registration]:
+        """Returns the registered lives with their holdings."""
+        return [Registration(*life, "", self.holdings_of(life)) for life in self.returns.items()]
+
+    def holdings_of(self, life: tuple[PeerName, Epoch]) -> Holdings | None:
+        """Returns the holdings of one life of a peer."""
+        return self.holdings.get(life)
+
+    def record(self, own: Registration) -> None:
+        """Writes the holdings of a life, unless a later one is registered."""
+        assert own.holdings is not None
+        if self.returns.get(own.peer, own.epoch) <= own.epoch:
+            self.returns[own.peer] = own.epoch
+            self.holdings[own.peer, own.epoch] = own.holdings
+            self.records[own.peer] += 1
+            self.changed()
+
+    def strip_holdings(self) -> None:
+        """A peer of 0.4.0 writes the registrations again, without the field that it lacks."""
+        self.holdings = {}
         self.changed()
 
     def changed(self) -> None:
@@ -91,7 +121,7 @@ class Coordination:
         self.fences[fence.peer] = fence
         self.removed[fence.peer] = max(fence.epoch, self.removed.get(fence.peer, fence.epoch))
         if self.returns.get(fence.peer, fence.epoch) < fence.epoch:
-            del self.returns[fence.peer]
+            self.holdings.pop((fence.peer, self.returns.pop(fence.peer)), None)
         if self.has_full_watch:
             self.changed()
         else:

@@ -11,15 +11,15 @@ from weave_ipam.core.values.documents import Fence, Registration
 from weave_ipam.core.values.effects import (
     ProposeGenesis,
     ReadFence,
-    ReadReturns,
+    RecordHoldings,
     RegisterReturn,
     WriteFence,
 )
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import FIRST, Ended, Epoch, Genesis
+from weave_model.ring import FIRST, Epoch, Genesis
 
-Call = ReadFence | WriteFence | RegisterReturn | ReadReturns | ProposeGenesis
+Call = ReadFence | WriteFence | RegisterReturn | RecordHoldings | ProposeGenesis
 Tell = Callable[[Callable[[CoordinationInputs, float], None]], None]
 
 
@@ -49,8 +49,8 @@ class CoordinationClient:
                 self._write_fence(effect)
             case RegisterReturn():
                 self._register_return(effect)
-            case ReadReturns(claim):
-                self._read_returns(claim)
+            case RecordHoldings():
+                self._record(effect)
             case ProposeGenesis():
                 self._propose(effect)
 
@@ -69,18 +69,18 @@ class CoordinationClient:
             self._read_fence(self._name)
             return
         before, self._seen = self._seen, self._coordination.copy()
-        fences, returns, geneses = self._seen
+        fences, returns, geneses, holdings = self._seen
         fence = fences.get(self._name)
         if fence is not None and fence != before.fences.get(self._name):
             self._tell(lambda inputs, now: inputs.own_fence_seen(fence, now))
-        if returns != before.returns and (returns or fences):
+        if (returns, holdings) != (before.returns, before.holdings) and (returns or fences):
             self._show_returns()
         for family in geneses:
             if geneses[family] != before.geneses.get(family):
                 self._show_genesis(family, geneses[family])
 
     def _show_returns(self) -> None:
-        found = [Registration(*each) for each in self._coordination.returns.items()]
+        found = self._coordination.registrations()
         self._tell(lambda inputs, now: inputs.peers_registered(found, now))
 
     def _show_genesis(self, family: Family, genesis: Genesis) -> None:
@@ -123,13 +123,20 @@ class CoordinationClient:
     def _registered(self, epoch: Epoch, found: Epoch) -> None:
         self._tell(lambda inputs, now: inputs.return_registered(epoch, now, found))
 
-    def _read_returns(self, claim: int) -> None:
+    def _record(self, effect: RecordHoldings) -> None:
         if not self._is_away:
-            lives = [Ended(*each) for each in self._coordination.returns.items()]
-            self._soon(self._returns_read, claim, lives)
+            self._coordination.record(effect.registration)
+        self._soon(self._read_after_record, effect, not self._is_away)
 
-    def _returns_read(self, claim: int, lives: list[Ended]) -> None:
-        self._tell(lambda inputs, now: inputs.returns_read(claim, lives, now))
+    def _read_after_record(self, effect: RecordHoldings, is_written: bool) -> None:
+        if self._is_away or not is_written:
+            self._tell(lambda inputs, now: inputs.holdings_failed(now))
+            return
+        fences = [fence for fence in map(self._coordination.fence, effect.donors) if fence]
+        self._soon(self._recorded, self._coordination.registrations(), fences)
+
+    def _recorded(self, found: list[Registration], fences: list[Fence]) -> None:
+        self._tell(lambda inputs, now: inputs.holdings_recorded(found, fences, now))
 
     def _has_failed(self, victim: PeerName) -> bool:
         """Tells the allocator if Coordination is unreachable."""

@@ -171,8 +171,11 @@ class Faults:
 
     def cut_coordination(self) -> None:
         number = self._stage.any_staying()
-        if number is None:
-            return
+        if number is not None:
+            self.toggle_coordination(number)
+
+    def toggle_coordination(self, number: int) -> None:
+        """Cuts a node off from Coordination, or connects it again."""
         self._stage.note("coordination", f"{number}")
         name, coordination = peer_name(number), self._world.coordination
         if name in coordination.cut_off:

@@ -50,17 +50,9 @@ class Operators:
 
     def remove_while_it_gives(self) -> None:
         """A node grants a block, and is removed before all others can have seen the grant."""
-        receiver = self._stage.any_staying()
-        owners = self._world.owners(receiver) if receiver is not None else {}
-        asked = [
-            (block, owner)
-            for block, owner in owners.items()
-            if owner != receiver and owner in self._stage.staying()
-        ]
-        if receiver is None or not asked or len(self._stage.staying()) < 3:
+        if (trade := self._any_trade()) is None:
             return
-        rng = self._world.rng
-        block, donor = rng.choice(asked)
+        rng, (receiver, block, donor) = self._world.rng, trade
         self._callers.ask_within(receiver, block)
         self._world.run(rng.choice((0.0, 0.01, 0.1, 0.4)))
         if rng.random() < 0.5:
@@ -71,6 +63,44 @@ class Operators:
         self._world.run(rng.choice((0.0, 0.2, 2.0)))
         if peer_name(donor) not in self._world.coordination.cut_off:
             self._remove(donor)
+
+    def remove_beside_a_silent_peer(self) -> None:
+        """Two nodes move a block behind a partition. The donor dies and is removed, and pods start
+        on both sides. The receiver may reach Coordination only after that."""
+        if (trade := self._any_trade()) is None:
+            return
+        rng, (receiver, block, donor) = self._world.rng, trade
+        self._stage.note("silence", f"{receiver} with {donor}")
+        self._world.partition([receiver, donor])
+        self._world.run(2.0)
+        if rng.random() < 0.5:
+            self._faults.toggle_coordination(receiver)
+        self._callers.ask_within(receiver, block)
+        self._world.run(rng.choice((0.0, 0.1, 0.4, 2.0)))
+        self._faults.die(donor)
+        self._world.run(2.0)
+        self._remove(donor)
+        self._world.run(rng.choice((1.0, 5.0)))
+        self._world.coordination.join(peer_name(receiver))
+        self._callers.rush()
+
+    def _any_trade(self) -> tuple[int, str, int] | None:
+        """Returns a receiver, a block and its owner, if a third node runs, too."""
+        receiver = self._stage.any_staying()
+        owners = self._world.owners(receiver) if receiver is not None else {}
+        asked = [
+            (block, owner)
+            for block, owner in owners.items()
+            if owner != receiver and owner in self._stage.staying()
+        ]
+        if receiver is None or not asked or len(self._stage.staying()) < 3:
+            return None
+        return receiver, *self._world.rng.choice(asked)
+
+    def strip_holdings(self) -> None:
+        """A node of 0.4.0 starts."""
+        self._stage.note("strip holdings")
+        self._world.coordination.strip_holdings()
 
     def remove_awaited(self, dead: list[int], calm_s: float) -> None:
         """Removes a dead peer on each node whose status waits for it.

@@ -25,17 +25,12 @@ from weave_ipam.core.values.effects import (
     Effect,
     Note,
     Persist,
-    ProposeGenesis,
     Publish,
     Quarantine,
-    ReadFence,
-    ReadReturns,
-    RegisterReturn,
     RemovePeer,
     RequestId,
     RingChanged,
     SendMessage,
-    WriteFence,
 )
 from weave_ipam.core.values.options import Options
 from weave_ipam.core.values.records import Record, State
@@ -300,8 +295,6 @@ class Peer:
                 self._mesh.send(self.replica, effect.peer, effect.message)
             case Answer():
                 self._answer(effect)
-            case ReadFence() | WriteFence() | RegisterReturn() | ReadReturns() | ProposeGenesis():
-                self._later(self._speed.coordination_s, self._fences.perform, effect)
             case RemovePeer():
                 self._mesh.remove_peer(self.replica, effect.peer)
             case Note():
@@ -312,6 +305,8 @@ class Peer:
                 self.views += 1
             case Persist():
                 raise AssertionError("a commit is not performed here")
+            case _:
+                self._later(self._speed.coordination_s, self._fences.perform, effect)
 
     def _answer(self, answer: Answer) -> None:
         call = self.calls.pop(answer.request, None)

@@ -78,6 +78,7 @@ def test_late_grant_of_a_lost_life_gives_no_address_twice(late: set[tuple[int, i
     comes_to_rest(world, 1, 2, 3)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_claim_asks_a_peer_again_that_has_lost_its_state(late: set[tuple[int, int]]) -> None:
     """The next life does not know the promise of the former one."""
     world = sixteen(1, 2, 3, 4)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim_ipam.chaos import NODES, SET_CLOCKS, Chaos
+from tests.sim_ipam.chaos import SET_CLOCKS, SILENT, Chaos
 
 pytestmark = pytest.mark.sim
 
@@ -83,4 +83,4 @@ def test_cluster_comes_to_rest_when_new_nodes_replace_the_old_ones(first: int) -
 
 
 def test_random_operations_keep_all_invariants(sim_seed: int) -> None:
-    Chaos((NODES if sim_seed % 2 else SET_CLOCKS) + sim_seed, 500).run()
+    Chaos((SILENT if sim_seed % 2 else SET_CLOCKS) + sim_seed, 500).run()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim_ipam.clusters import comes_to_rest, dead, fill, removed, sixteen, twins
-from tests.sim_ipam.world import address_of, peer_name
+from tests.sim_ipam.world import address_of
 
 pytestmark = pytest.mark.sim
 
@@ -30,7 +30,6 @@ def test_claimant_keeps_an_address_that_it_got_during_its_claim() -> None:
     dead(world, 4)
     world.reclaim(2, 4)
     world.run(1.0)
-    world.coordination.cut(peer_name(2))
     world.heal()
     world.run(3.0)
     running = world.allocate(2, "new", address=f"{contested}/32")
@@ -39,8 +38,6 @@ def test_claimant_keeps_an_address_that_it_got_during_its_claim() -> None:
     world.start_node(3)
     world.run(10.0)
 
-    world.coordination.join(peer_name(2))
-    world.run(10.0)
     world.release(3, "old")
     fill(world, 3, 16)
 

@@ -54,7 +54,7 @@ def test_repeated_request_grants_once() -> None:
         donor.message_received(peer_name(2), SpaceRequest(Prefix.parse("10.0.0.0/26")))
 
     own = donor.state.documents[Family.IPV4]
-    assert [str(grant.prefix) for grant in own.grants] == ["10.0.0.62/31"]
+    assert [str(grant.prefix) for grant in own.grants] == ["10.0.0.32/27"]
 
 
 def test_donor_is_asked_again_at_once_after_a_grant() -> None:

@@ -105,6 +105,7 @@ def test_a_grant_that_a_removed_peer_never_saw_does_not_reach_its_next_life() ->
     comes_to_rest(world, 1, 2, 3)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_removals_wait_for_the_other_side_of_a_partition() -> None:
     """Peer 3 removed 4, which no other peer saw, and died. Peer 1 removed 3."""
     world = sixteen(1, 2, 3, 4)
@@ -178,7 +179,6 @@ def test_an_address_in_use_stays_with_its_pod_when_its_peer_begins_a_new_life() 
     world.run(2.0)
     call = world.reclaim(1, 2)
     world.run(10.0)
-    assert not call.is_answered
 
     world.heal()
     world.run(30.0)

@@ -26,6 +26,7 @@ from weave_ipam.core.values.documents import (
     DocumentVersion,
     Fence,
     Message,
+    Registration,
     SpaceAdvice,
     SpaceDenied,
     SpaceRequest,
@@ -157,7 +158,7 @@ def test_hostile_input_raises_no_error_and_gives_no_addresses(
         if isinstance(item, PeerName):
             allocator.gossip.document_removed(TOPIC_RING, item, "4", now)
             allocator.coordination.fence_read(item, Fence(item, Epoch(step), PEERS[step % 4]), now)
-            allocator.coordination.returns_read(step, [Ended(item, Epoch(step))], now)
+            allocator.coordination.holdings_recorded([Registration(item, Epoch(step))], [], now)
         elif isinstance(item, Unicast):
             allocator.gossip.message_received(item.source, item.message, now)
         else:

@@ -8,6 +8,7 @@ import pytest
 from tests.sim_ipam.clusters import comes_to_rest, dead, grants_of, removed, sixteen, twins
 from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.network import Links
+from tests.sim_ipam.test_holdings import grants_need_no_record
 from tests.sim_ipam.world import COPY, World, address_of, peer_name
 from weave_ipam.core.inputs.coordination import CoordinationInputs
 from weave_model.ring import Epoch
@@ -71,7 +72,8 @@ def test_peer_does_not_return_into_a_life_that_is_over() -> None:
 def test_without_the_watch_of_its_fence_the_peer_accepts_the_old_grant(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """This is the control. ADR 0018 names a late watch as a limit."""
+    """This is the control. The check after a record would stop that grant, too."""
+    grants_need_no_record(monkeypatch)
     world, answer = grant_waits_for_the_original()
     monkeypatch.setattr(CoordinationInputs, "own_fence_seen", lambda *_: None)
 

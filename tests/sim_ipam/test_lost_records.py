@@ -11,7 +11,7 @@ from tests.sim_ipam.world import World, peer_name
 from weave_ipam.core.values.documents import Fence
 from weave_ipam.core.values.options import Agreed
 from weave_model.prefix import Family
-from weave_model.ring import FIRST, Ended, Epoch
+from weave_model.ring import FIRST, Epoch
 
 pytestmark = pytest.mark.sim
 
@@ -112,14 +112,14 @@ def test_claim_waits_for_a_returned_peer_whose_lost_fence_was_just_written_again
     dead(world, 2)
     world.partition([1, 4], [3])
     world.run(2.0)
-    read = CoordinationClient._returns_read
+    read = CoordinationClient._recorded
 
-    def read_too_early(self: CoordinationClient, claim: int, lives: list[Ended]) -> None:
+    def read_too_early(self: CoordinationClient, *answer) -> None:
         if peer_name(3) not in world.coordination.fences:
             world.coordination.swap(Fence(peer_name(3), Epoch(1), peer_name(4)), FIRST)
-        read(self, claim, lives)
+        read(self, *answer)
 
-    monkeypatch.setattr(CoordinationClient, "_returns_read", read_too_early)
+    monkeypatch.setattr(CoordinationClient, "_recorded", read_too_early)
     world.coordination.lose_records()
     world.reclaim(1, 2)
     fill(world, 3, 16, "q")

@@ -65,7 +65,7 @@ def test_old_document_gives_no_address_that_an_unreachable_peer_got() -> None:
     fill(world, 2, 16, "q")
 
     assert twins(world) == set()
-    assert "3 IPs without an owner are unused: waiting for" in troubles(world, 2)
+    assert "1 IPs without an owner are unused: waiting for" in troubles(world, 2)
     assert "node-3" in troubles(world, 2)
     comes_to_rest(world, 1, 2, 3)
 
@@ -87,6 +87,7 @@ def test_old_document_gives_no_address_that_a_removed_peer_still_uses() -> None:
 
 
 @pytest.mark.parametrize("init", [seeds(1), Agreed()])
+@pytest.mark.usefixtures("without_holdings")
 def test_only_seed_without_files_and_without_contact_gives_no_address(init: InitMode) -> None:
     """Only the registration in Coordination tells it that there is another peer."""
     world = World("10.0.0.0/28", quarantine_s=0.0)

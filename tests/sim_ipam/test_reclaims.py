@@ -153,6 +153,7 @@ def test_nothing_is_taken_while_coordination_is_unreachable() -> None:
     assert world.owners(1)["10.0.0.8/29"] == 2
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_claim_waits_for_a_returned_peer_that_is_unreachable() -> None:
     """Seed 467: the peer read that it had no fence just before the fence was written."""
     world = cluster("10.0.0.0/28", 1, 2)

@@ -115,6 +115,7 @@ def test_a_removal_that_failed_may_be_tried_again() -> None:
     comes_to_rest(world, 1, 2)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_peer_that_came_back_and_died_during_its_removal_can_be_removed_again() -> None:
     """Seed 3000374: the second request waited for the first one, and that one for the new life."""
     world = sixteen(1, 2, 3)

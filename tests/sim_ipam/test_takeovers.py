@@ -96,6 +96,7 @@ def test_unknown_peer_cannot_be_removed() -> None:
 # All living peers acknowledge a claim
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_unreachable_peer_delays_a_claim_until_it_returns() -> None:
     """The removed peer may have granted it a block last."""
     world = cluster("10.0.0.0/26", 1, 2, 3)
@@ -126,6 +127,7 @@ def test_peers_that_are_removed_together_do_not_wait_for_each_other() -> None:
     assert set(world.owners(1).values()) == {1, 2}
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_a_peer_without_space_acknowledges_too() -> None:
     """The removed peer may have granted it its first block, and no other peer knows."""
     world = World("10.0.0.0/28")
@@ -235,6 +237,7 @@ def test_peers_that_left_delay_no_claim_and_leave_no_record() -> None:
     removed(world, 1, 10)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_peer_that_gets_no_question_delays_claims(monkeypatch: pytest.MonkeyPatch) -> None:
     world = cluster("10.0.0.0/26", 1, 2, 3)
     send = world.mesh.send

@@ -21,6 +21,7 @@ from tests.sim_ipam.world import World, peer_name
 pytestmark = pytest.mark.sim
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_claim_waits_for_a_removed_peer_that_gossip_has_forgotten() -> None:
     """Seed 5000484: the removed peer still ran, and Coordination had lost its return."""
     world = sixteen(1, 2, 3)
@@ -125,6 +126,7 @@ def test_claim_does_not_wait_for_claimants_of_long_ago() -> None:
     assert world.owners(4) == {"10.0.0.0/28": 4}
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_claim_waits_for_a_node_that_joined_while_the_claimant_was_off() -> None:
     """No fence names peer 3, and the only peer that knew it is dead."""
     world = sixteen(1, 2)
@@ -146,6 +148,7 @@ def test_claim_waits_for_a_node_that_joined_while_the_claimant_was_off() -> None
     comes_to_rest(world, 1, 3)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_node_that_died_before_any_contact_can_be_removed() -> None:
     """It has registered in Coordination, so claims wait for it."""
     world = sixteen(1, 2)

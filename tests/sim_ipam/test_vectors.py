@@ -60,8 +60,7 @@ def test_2_three_electors_share_by_halving() -> None:
     assert world.owners(1) == {"10.0.0.0/25": 1, "10.0.0.128/26": 2, "10.0.0.192/26": 3}
 
 
-def test_3_a_peer_without_space_gets_a_small_block_from_the_end() -> None:
-    """Weave Net gave half of what was free, which an autoscaler uses up."""
+def test_3_the_second_peer_gets_the_upper_half() -> None:
     world = World("10.0.0.0/26")
     world.add(1, seeds(1))
     world.add(2, seeds(1))
@@ -69,8 +68,8 @@ def test_3_a_peer_without_space_gets_a_small_block_from_the_end() -> None:
     call = world.allocate(2, "a")
     world.run(1.0)
 
-    assert address_of(call) == "10.0.0.62"
-    assert [block for block, owner in world.owners(1).items() if owner == 2] == ["10.0.0.62/31"]
+    assert address_of(call) == "10.0.0.32"
+    assert [block for block, owner in world.owners(1).items() if owner == 2] == ["10.0.0.32/27"]
 
 
 def test_4_the_same_container_gets_the_same_address() -> None:
@@ -240,4 +239,4 @@ def test_both_families_are_allocated_together() -> None:
     call = world.allocate(2, "a")
     world.run(1.0)
 
-    assert addresses_of(call) == ["10.0.0.252", "fd00::ffff:ffff:ffff:ff80"]
+    assert addresses_of(call) == ["10.0.0.128", "fd00::8000:0:0:0"]

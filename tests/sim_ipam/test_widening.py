@@ -20,6 +20,10 @@ RANGES = [
 each_range = pytest.mark.parametrize(("old", "new"), RANGES)
 
 
+def unstamped(documents):
+    return [replace(document, stamp=0) for document in documents.values()]
+
+
 def restart(world, number, text):
     peer, universe = world.peers[number], Prefix.parse(text)
     peer.crash()
@@ -64,7 +68,7 @@ def test_widening_can_be_taken_back_before_the_last_peer(old, new):
     restart(world, 1, old)
     world.run(5.0)
 
-    assert world.peers[1].state.documents == before
+    assert unstamped(world.peers[1].state.documents) == unstamped(before)
 
 
 @each_range

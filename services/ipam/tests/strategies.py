@@ -9,6 +9,7 @@ from weave_ipam.core.values.documents import (
     Ballot,
     ClaimQuestion,
     Fence,
+    Holdings,
     Registration,
     SpaceDenied,
     SpaceRequest,
@@ -51,11 +52,14 @@ geneses = st.lists(peer_names, min_size=1, unique=True).map(lambda n: Genesis(tu
 blocks = st.builds(Block, prefixes(), UINT64)
 grants = st.builds(Grant, prefixes(), UINT64, peer_names, epochs, UINT64.filter(bool))
 ended = st.lists(st.builds(Ended, peer_names, epochs)).map(tuple)
+some_prefixes = st.lists(prefixes(), max_size=3).map(tuple)
+holdings = st.none() | st.builds(Holdings, UINT64, some_prefixes, some_prefixes)
 registrations = st.lists(
-    st.builds(Registration, peer_names, recorded_epochs, st.text(max_size=50))
+    st.builds(Registration, peer_names, recorded_epochs, st.text(max_size=50), holdings)
 ).map(tuple)
 ring_documents = st.builds(
     RingDocument,
+    stamp=UINT64,
     universe=prefixes(),
     genesis=geneses,
     blocks=st.lists(blocks).map(tuple),

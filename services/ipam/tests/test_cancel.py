@@ -18,7 +18,7 @@ from weave_ipam.audit.auditor import Auditor
 from weave_ipam.audit.router_client import Attachment, RouterClient
 from weave_ipam.codec.store import STATE_FORMAT
 from weave_ipam.config import Config
-from weave_ipam.core.values.effects import Effect, ReadReturns, WriteFence
+from weave_ipam.core.values.effects import Effect, RecordHoldings, WriteFence
 from weave_ipam.core.values.results import PeerInfo
 from weave_ipam.driver.owner import Owner
 from weave_ipam.service.servicer import IpamService
@@ -47,8 +47,9 @@ class Fenced(Alone):
         core = self._owner.allocator
         if isinstance(effect, WriteFence):
             self._owner.post(lambda now: core.coordination.fence_written(effect.fence, now))
-        elif isinstance(effect, ReadReturns):
-            self._owner.post(lambda now: core.coordination.returns_read(effect.claim, [], now))
+        elif isinstance(effect, RecordHoldings):
+            found = [effect.registration]
+            self._owner.post(lambda now: core.coordination.holdings_recorded(found, [], now))
 
 
 class Context:

@@ -9,7 +9,7 @@ import pytest
 
 from weave_ipam.codec import fence_book
 from weave_ipam.core.values.documents import Fence, Registration
-from weave_ipam.core.values.effects import ProposeGenesis, ReadFence, ReadReturns, WriteFence
+from weave_ipam.core.values.effects import ProposeGenesis, ReadFence, RecordHoldings, WriteFence
 from weave_ipam.driver.owner import Owner
 from weave_ipam.mesh.effect_runner import EffectRunner, genesis_key
 from weave_ipam.mesh.gossip_client import GossipClient
@@ -26,6 +26,8 @@ OTHER = PeerName(b"\x02\0\0\0\0\x02")
 
 class Gossip:
     """Coordination that answers at once."""
+
+    has_local_coordination = False
 
     def __init__(self) -> None:
         self.shared = Coordinated()
@@ -58,7 +60,10 @@ class Inputs:
         self.registered = registered
         self.has_read.set()
 
-    def returns_read(self, claim: int, lives: object, now: float) -> None:
+    def holdings_recorded(self, *_, is_local):
+        pass
+
+    def holdings_failed(self, now):
         pass
 
     def fence_written(self, fence: Fence, now: float) -> None:
@@ -81,7 +86,7 @@ async def test_lost_records_are_written_again_but_not_after_an_uninstall(
 
     runner.perform(ProposeGenesis(Family.IPV4, genesis))
     runner.perform(WriteFence(Fence(OTHER, Epoch(1), ME), FIRST))
-    runner.perform(ReadReturns(claim=1))
+    runner.perform(RecordHoldings(Registration(ME, FIRST)))
     # Effects begin in order, and this Coordination answers at once. So the first effect ends first.
     runner.perform(ReadFence(ME))
     async with asyncio.timeout(10.0):

@@ -13,7 +13,7 @@ from weave_ipam.core.values.documents import Fence, Registration
 from weave_ipam.core.values.effects import (
     Effect,
     ReadFence,
-    ReadReturns,
+    RecordHoldings,
     RegisterReturn,
     WriteFence,
 )
@@ -24,7 +24,7 @@ from weave_ipam.testing.mesh import Coordinated
 from weave_model.errors import Aborted
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import FIRST, Ended, Epoch, RingView
+from weave_model.ring import FIRST, Epoch, RingView
 from weave_runtime.rpc.watch import Table
 
 # Coordination's limit for one value, and the size that a ConfigMap can hold in base64 (1 MiB in
@@ -126,6 +126,8 @@ def in_one_key() -> tuple[int, int]:
 class Raced:
     """A gossip with another writer, which writes one of these fences before each of ours."""
 
+    has_local_coordination = False
+
     def __init__(self, first: list[Fence]) -> None:
         self._shared = Coordinated()
         self._first = first
@@ -173,8 +175,8 @@ class Core:
     def return_registered(self, epoch: Epoch, now: float, found: Epoch) -> None:
         self._tell((epoch, found))
 
-    def returns_read(self, claim: int, lives: tuple[Ended, ...], now: float) -> None:
-        self._tell((claim, lives))
+    def holdings_recorded(self, registrations, fences, now, *, is_local):
+        self._tell((registrations, fences))
 
 
 class Posts:
@@ -236,7 +238,10 @@ async def test_a_return_is_read_with_the_fence_and_by_claimants() -> None:
 
     read = await told(coordinated, ReadFence(CLAIMANT))
     assert read == Fence(CLAIMANT, Epoch(3), gone(1), is_back=True)
-    assert await told(coordinated, ReadReturns(7)) == (7, (Ended(CLAIMANT, Epoch(3)),))
+    record = RecordHoldings(living(1), donors=(CLAIMANT,))
+    found, fences = await told(coordinated, record)
+    assert found == [Registration(CLAIMANT, Epoch(3)), living(1)]
+    assert fences == [read._replace(is_back=False)]
 
 
 async def test_answer_to_a_registration_names_a_later_life() -> None:

@@ -17,8 +17,8 @@ from weave_gossip.kubernetes import configmap, receipts, uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_ipam.codec import fence_book
 from weave_ipam.core.ring.own_life import READ_AGAIN_S
-from weave_ipam.core.values.documents import Fence, Registration
-from weave_ipam.core.values.effects import ReadReturns, RegisterReturn
+from weave_ipam.core.values.documents import Fence, Holdings, Registration
+from weave_ipam.core.values.effects import RecordHoldings, RegisterReturn
 from weave_ipam.mesh.effect_runner import EffectRunner
 from weave_kubernetes import api
 from weave_kubernetes.mirror import Mirror
@@ -109,6 +109,8 @@ async def test_one_writer_of_a_key_wins(place, roles):
 class Peer:
     """The core of an ipam that knows no other peer, and the way to its gossip."""
 
+    has_local_coordination = False
+
     def __init__(self, place, number):
         self.name, self.agent = PeerName(number.to_bytes(6)), place.agent()
         self.allocator = self.coordination = self
@@ -139,8 +141,15 @@ class Peer:
     def fence_failed(self, *_):
         return False
 
-    def returns_read(self, _claim, lives, _now):
+    def holdings_recorded(self, lives, *_, is_local):
         return lives
+
+    def holdings_failed(self, _now):
+        return False
+
+    async def record(self, epoch):
+        """Returns all registrations."""
+        return await self.ask(RecordHoldings(Registration(self.name, epoch, "", Holdings(1))))
 
 
 @pytest.mark.parametrize("count", [4, nightly(10), nightly(30), nightly(100), nightly(200)])
@@ -150,7 +159,7 @@ async def test_peers_that_start_together_all_register(place, count):
     await asyncio.gather(*(each.ask(RegisterReturn(0, "node", ())) for each in peers))
 
     figures.note(f"writes for {count} registrations at once", str(place.sent["PATCH"]))
-    assert len(await peers[0].ask(ReadReturns(1))) == count
+    assert len(await peers[0].record(0)) == count
 
 
 @pytest.mark.parametrize("length", [nightly(63), fence_book.MAX_NICKNAME_BYTES, nightly(253)])
@@ -168,7 +177,7 @@ async def test_5000_registrations_fit_beside_all_fences(place, length):
     await peer.ask(RegisterReturn(1, "n" * length, ()))
 
     assert place.sent.keys() == {"GET"}
-    assert len(await peer.ask(ReadReturns(1))) == 5000
+    assert len(await peer.record(1)) == 5000
     size = await place.client().get(f"{MAPS}/{place.name}", len)
     figures.note(f"ConfigMap of 5,000 nodes, names of {length}", f"{size >> 10} KiB")
 

@@ -61,8 +61,7 @@ class Ended:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """Space without an owner. The writer takes it when all living peers have acknowledged the
-    claim.
+    """Space without an owner. The writer takes it when it knows that no living peer holds it.
 
     `number` distinguishes the claims of one peer.
     """
@@ -89,7 +88,8 @@ class RingDocument:
     """The blocks of one family that one life of a peer owns. They are sorted and do not overlap.
 
     `granted` is the number of its last grant. `ended` names ended lives that other peers must know.
-    When the writer has left permanently, it names its own life there.
+    When the writer has left permanently, it names its own life there. `stamp` names the holdings
+    that this life last recorded in Coordination, and is 0 before the first ones.
     """
 
     universe: Prefix
@@ -102,6 +102,7 @@ class RingDocument:
     claim: Claim | None = None
     ended: tuple[Ended, ...] = ()
     widened_from: Prefix | None = field(default=None, repr=False)
+    stamp: int = field(default=0, repr=False)
 
     @property
     def first_range(self) -> Prefix:

@@ -20,6 +20,7 @@ from weave_ipam.core.values.documents import (
 from weave_ipam.core.values.effects import Effect, Persist, RequestId, SendMessage
 from weave_ipam.core.values.options import Consensus, FamilyOptions, Options, Seeded
 from weave_ipam.core.values.records import (
+    BoundRecord,
     Record,
     State,
 )
@@ -160,12 +161,12 @@ def test_late_answer_of_coordination_is_ignored() -> None:
     allocator = with_a_dead_peer(OTHER)
 
     allocator.coordination.fence_written(Fence(OTHER, Epoch(1), ME), NOW)
-    allocator.coordination.returns_read(1, [], NOW)
+    allocator.coordination.holdings_recorded([], [], NOW)
     allocator.coordination.fence_failed(OTHER, "it is down", NOW)
     assert allocator.take_effects() == []
 
     allocator.tick(NOW + 100)
-    assert records(allocator.take_effects()) == []
+    assert records(allocator.take_effects()) == [BoundRecord()]
 
 
 def test_removal_of_an_unknown_document_is_ignored() -> None:

@@ -59,10 +59,13 @@ class RingDocument(_message.Message):
     CLAIM_FIELD_NUMBER: _builtins.int
     ENDED_FIELD_NUMBER: _builtins.int
     WIDENED_FROM_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """The life of the writer. A fence ends all lives before its epoch."""
     granted: _builtins.int
     """The number of the last grant of this life."""
+    stamp: _builtins.int
+    """The stamp of the writer's last Holdings. 0: this life has recorded none."""
     @_builtins.property
     def universe(self) -> Global___Prefix:
         """The whole range. Peers with different ranges notice each other by it."""
@@ -106,10 +109,11 @@ class RingDocument(_message.Message):
         claim: Global___Claim | None = ...,
         ended: _abc.Iterable[Global___EndedLives] | None = ...,
         widened_from: Global___Prefix | None = ...,
+        stamp: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "genesis", b"genesis", "universe", b"universe", "widened_from", b"widened_from"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "claim", b"claim", "ended", b"ended", "epoch", b"epoch", "genesis", b"genesis", "granted", b"granted", "grants", b"grants", "received", b"received", "universe", b"universe", "widened_from", b"widened_from"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "claim", b"claim", "ended", b"ended", "epoch", b"epoch", "genesis", b"genesis", "granted", b"granted", "grants", b"grants", "received", b"received", "stamp", b"stamp", "universe", b"universe", "widened_from", b"widened_from"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -234,8 +238,8 @@ Global___EndedLives: _TypeAlias = EndedLives  # noqa: Y015
 
 @_typing.final
 class Claim(_message.Message):
-    """Space without an owner. The writer lists it when all living peers have acknowledged the claim.
-    Until then no other peer lists anything there.
+    """Space without an owner. The writer lists it when all living peers have acknowledged the claim, or
+    their Holdings have answered for them. Until then no other peer lists anything there.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -610,29 +614,75 @@ class Registration(_message.Message):
     PEER_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     NICKNAME_FIELD_NUMBER: _builtins.int
+    HOLDINGS_FIELD_NUMBER: _builtins.int
     peer: _builtins.bytes
     """6 bytes."""
     epoch: _builtins.int
     nickname: _builtins.str
     """Usually the name of the node."""
+    @_builtins.property
+    def holdings(self) -> Global___Holdings:
+        """Absent: the life may hold any address, so claims wait for its answer."""
+
     def __init__(
         self,
         *,
         peer: _builtins.bytes = ...,
         epoch: _builtins.int = ...,
         nickname: _builtins.str = ...,
+        holdings: Global___Holdings | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["holdings", b"holdings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "nickname", b"nickname", "peer", b"peer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "holdings", b"holdings", "nickname", b"nickname", "peer", b"peer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Registration: _TypeAlias = Registration  # noqa: Y015
 
 @_typing.final
+class Holdings(_message.Message):
+    """The addresses of both families that one life of a peer may hold. It lists no others before it has
+    recorded them, too. So a claim need not wait for this peer. See docs/adr/0036.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STAMP_FIELD_NUMBER: _builtins.int
+    BLOCKS_FIELD_NUMBER: _builtins.int
+    USED_FIELD_NUMBER: _builtins.int
+    stamp: _builtins.int
+    """A random number, new with each record. A ring document with this stamp is complete: the peer
+    holds nothing that the document lacks.
+    """
+    @_builtins.property
+    def blocks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Prefix]:
+        """Its blocks, open grants and claims, and the grants that it is about to list. If these are many,
+        fewer and wider prefixes stand for them.
+        """
+
+    @_builtins.property
+    def used(self) -> _containers.RepeatedCompositeFieldContainer[Global___Prefix]:
+        """Addresses that its pods use outside its blocks."""
+
+    def __init__(
+        self,
+        *,
+        stamp: _builtins.int = ...,
+        blocks: _abc.Iterable[Global___Prefix] | None = ...,
+        used: _abc.Iterable[Global___Prefix] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "stamp", b"stamp", "used", b"used"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Holdings: _TypeAlias = Holdings  # noqa: Y015
+
+@_typing.final
 class Returns(_message.Message):
-    """Coordination key "ipam/returns": the registered life of each peer. Claims wait for all of them. A
+    """Coordination key "ipam/returns": the registered life of each peer. Claims count all of them. A
     removed peer that is back registers its next life before that life owns anything.
     """
 

@@ -5,8 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from weave.ipam.v1 import ring_pb2
-from weave_ipam.codec.values import MAX_EPOCH, genesis_from_proto, parse
-from weave_ipam.core.values.documents import Registration
+from weave_ipam.codec.values import (
+    MAX_EPOCH,
+    genesis_from_proto,
+    parse,
+    prefix_from_proto,
+    prefixes_to_proto,
+)
+from weave_ipam.core.values.documents import Holdings, Registration
 from weave_model.peer import PeerName
 from weave_model.ring import Epoch, Genesis
 
@@ -35,9 +41,7 @@ def decode_genesis(payload: bytes) -> Genesis:
 
 def encode_returns(lives: Iterable[Registration]) -> bytes:
     """Encodes the value of the key `ipam/returns` of Coordination."""
-    message = ring_pb2.Returns(
-        lives=[ring_pb2.Registration(peer=p, epoch=e, nickname=name) for p, e, name in lives]
-    )
+    message = ring_pb2.Returns(lives=map(_registration_to, lives))
     return message.SerializeToString(deterministic=True)
 
 
@@ -45,7 +49,23 @@ def decode_returns(payload: bytes) -> tuple[Registration, ...]:
     """Decodes the value of the key `ipam/returns`. Raises ValueError."""
     message = ring_pb2.Returns()
     parse(message, payload)
-    return tuple(
-        Registration(PeerName(each.peer), read_recorded_epoch(each.epoch), each.nickname)
-        for each in message.lives
-    )
+    return tuple(map(_registration_from, message.lives))
+
+
+def _registration_to(life: Registration) -> ring_pb2.Registration:
+    message = ring_pb2.Registration(peer=life.peer, epoch=life.epoch, nickname=life.nickname)
+    if life.holdings is not None:
+        message.holdings.stamp = life.holdings.stamp
+        message.holdings.blocks.extend(prefixes_to_proto(life.holdings.blocks))
+        message.holdings.used.extend(prefixes_to_proto(life.holdings.used))
+    return message
+
+
+def _registration_from(message: ring_pb2.Registration) -> Registration:
+    holdings = None
+    if message.HasField("holdings"):
+        blocks = tuple(map(prefix_from_proto, message.holdings.blocks))
+        used = tuple(map(prefix_from_proto, message.holdings.used))
+        holdings = Holdings(message.holdings.stamp, blocks, used)
+    epoch = read_recorded_epoch(message.epoch)
+    return Registration(PeerName(message.peer), epoch, message.nickname, holdings)

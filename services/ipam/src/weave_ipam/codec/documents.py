@@ -82,6 +82,7 @@ def encode_ring(document: RingDocument) -> bytes:
             for each in document.received
         ],
         ended=[_ended_to(each) for each in document.ended],
+        stamp=document.stamp,
     )
     if document.widened_from is not None:
         message.widened_from.CopyFrom(prefix_to_proto(document.widened_from))
@@ -122,6 +123,7 @@ def decode_ring(payload: bytes) -> RingDocument:
         widened_from=(
             prefix_from_proto(message.widened_from) if message.HasField("widened_from") else None
         ),
+        stamp=message.stamp,
     )
 
 

@@ -46,10 +46,12 @@ def overflow_of(peer: PeerName) -> str:
 
 
 def latest(lives: Iterable[Registration]) -> dict[PeerName, Registration]:
-    """The latest life of each peer. Of two entries for it, the first one counts."""
+    """The latest life of each peer. Of two entries for it, the one with holdings counts, or else
+    the first one."""
     found: dict[PeerName, Registration] = {}
     for each in lives:
-        if found.setdefault(each.peer, each).epoch < each.epoch:
+        first = found.setdefault(each.peer, each)
+        if (first.epoch, bool(first.holdings)) < (each.epoch, bool(each.holdings)):
             found[each.peer] = each
     return found
 
@@ -82,34 +84,51 @@ def is_back(returns: bytes, fence: Fence) -> bool:
 def fill(
     returns: bytes, wanted: Iterable[Registration]
 ) -> tuple[bytes, dict[str, list[Registration]]]:
-    """Like `register`, for `RETURNS`. It drops nothing, and also returns the lives that have no
-    room, by their key in `OVERFLOW`."""
+    """Like `register`, for `RETURNS`. It drops no life, and also returns the lives that have no
+    room, by their key in `OVERFLOW`. Holdings without room end the former ones of their peer."""
     known, size = latest(decode_returns(returns)), len(returns)
     rest: dict[str, list[Registration]] = {}
     for each in wanted:
         former = known.get(each.peer)
         if not _is_news(each, former):
             continue
-        growth = len(encode_returns([each])) - len(encode_returns([former] if former else []))
+        merged = _merged(each, former)
+        growth = len(encode_returns([merged])) - len(encode_returns([former] if former else []))
         if size + growth <= MAX_RETURNS_BYTES + (_RESERVE_BYTES if former else 0):
             size += growth
             known.pop(each.peer, None)
-            known[each.peer] = each
+            known[each.peer] = merged
         else:
-            name = each.nickname if len(each.nickname.encode()) <= MAX_NICKNAME_BYTES else ""
-            rest.setdefault(overflow_of(each.peer), []).append(each._replace(nickname=name))
+            if former is not None and each.holdings is not None:
+                known[each.peer] = former._replace(holdings=None)
+            rest.setdefault(overflow_of(each.peer), []).append(short(each))
     return encode_returns(known.values()), rest
+
+
+def short(life: Registration) -> Registration:
+    """Returns the registration in the form for `OVERFLOW`."""
+    is_long = len(life.nickname.encode()) > MAX_NICKNAME_BYTES
+    return life._replace(nickname="") if is_long else life
 
 
 def register(returns: bytes, wanted: Iterable[Registration]) -> bytes:
     """Returns the value of a key with these lives, too. It is the same value if these or later
-    lives are registered already. If there is no room, the oldest registrations are dropped. Raises
-    ValueError."""
+    lives are registered already. If there is no room, the newest holdings are dropped, and then the
+    oldest registrations. Raises ValueError."""
     known = {each.peer: each for each in decode_returns(returns)}
-    news = {each.peer: each for each in wanted if _is_news(each, known.get(each.peer))}
+    news = {
+        each.peer: _merged(each, known.get(each.peer))
+        for each in wanted
+        if _is_news(each, known.get(each.peer))
+    }
     if not news:
         return returns
     lives = [*(each for each in known.values() if each.peer not in news), *news.values()]
+    excess = len(encode_returns(lives)) - MAX_RETURNS_BYTES
+    for index, each in reversed(list(enumerate(lives))):
+        if excess > 0 and each.holdings is not None:
+            lives[index] = each._replace(holdings=None)
+            excess -= len(encode_returns([each])) - len(encode_returns([lives[index]]))
     while len(value := encode_returns(lives)) > MAX_RETURNS_BYTES:
         lives = lives[1 + len(lives) // 16 :]
     return value
@@ -123,7 +142,15 @@ def life_of(returns: bytes, peer: PeerName) -> Epoch:
 def _is_news(wanted: Registration, known: Registration | None) -> bool:
     if known is None or known.epoch < wanted.epoch:
         return True
-    return known.epoch == wanted.epoch and wanted.nickname not in ("", known.nickname)
+    return known.epoch == wanted.epoch and _merged(wanted, known) != known
+
+
+def _merged(wanted: Registration, known: Registration | None) -> Registration:
+    """A life keeps its nickname and its holdings until it names others."""
+    if known is None or known.epoch != wanted.epoch:
+        return wanted
+    nickname, holdings = wanted.nickname or known.nickname, wanted.holdings or known.holdings
+    return wanted._replace(nickname=nickname, holdings=holdings)
 
 
 def drop(returns: bytes, fence: Fence) -> bytes:

@@ -30,6 +30,7 @@ NAME = "name"
 GENERATION = "generation"
 ENDED = "ended"
 ENDED_ORDER = "ended-order"
+BOUND = "bound"
 
 
 async def prepare(store: Store, state_dir: Path) -> None:
@@ -137,13 +138,15 @@ def _entry_of(record: Record) -> tuple[str, bytes | None]:
             return f"genesis/{universe}", encode_ring(RingDocument(universe, genesis))
         case records.CounterRecord(generation):
             return GENERATION, str(generation).encode()
-        case records.EndedRecord() | records.EndedOrderRecord():
-            return _ended_entry_of(record)
+        case records.EndedRecord() | records.EndedOrderRecord() | records.BoundRecord():
+            return _takeover_entry_of(record)
 
 
-def _ended_entry_of(
-    record: records.EndedRecord | records.EndedOrderRecord,
+def _takeover_entry_of(
+    record: records.EndedRecord | records.EndedOrderRecord | records.BoundRecord,
 ) -> tuple[str, bytes | None]:
+    if isinstance(record, records.BoundRecord):
+        return BOUND, b"1"
     if isinstance(record, records.EndedOrderRecord):
         return ENDED_ORDER, " ".join(bytes(peer).hex() for peer in record.peers).encode()
     value = str(record.epoch).encode() if record.epoch else None
@@ -161,6 +164,7 @@ class _Draft:
         self._acceptors: dict[Family, AcceptorState] = {}
         self._geneses: dict[Prefix, Genesis] = {}
         self._generation = 1
+        self._is_bound = False
         self._ended: dict[PeerName, Epoch] = {}
         self._ended_order: list[PeerName] = []
 
@@ -172,6 +176,8 @@ class _Draft:
                 self._name = PeerName(value)
             case "generation":
                 self._generation = int(value)
+            case "bound":
+                self._is_bound = True
             case "ended":
                 self._ended[PeerName(bytes.fromhex(rest))] = Epoch(int(value))
             case "ended-order":
@@ -208,6 +214,7 @@ class _Draft:
             generation=self._generation,
             ended=dict(sorted(self._ended.items(), key=lambda each: places.get(each[0], -1))),
             geneses=self._geneses,
+            is_bound=self._is_bound,
         )
 
 

@@ -72,6 +72,7 @@ def assemble(
     queue = RequestQueue(allocations, pools, effects, quarantine_s=options.quarantine_s)
     allocations.load(fit.quarantine, now, options.quarantine_s)
     takeovers = Takeovers(peers, lives, pools, rng, effects)
+    takeovers.recorder.start(is_bound=fit.is_bound)
     for family, document in fit.documents.items():
         if added := subtract([document.universe], [state.documents[family].universe]):
             takeovers.claimants[family].want(added)

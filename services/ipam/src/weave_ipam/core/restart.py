@@ -25,7 +25,9 @@ def fitting(state: State, options: Options, effects: list[Effect]) -> State:
         effects.append(_note(f"Deleting persisted data for peername {state.name}"))
         records += [DocumentGone(family) for family in documents]
         documents, acceptors, geneses = {}, {}, {}
-    for family, document in list(documents.items()):
+    for family, stored in list(documents.items()):
+        # If this disk is a copy, the original may have completed the claim under the same stamp.
+        document = documents[family] = replace(stored, stamp=0) if stored.claim else stored
         ours = ranges.get(family)
         if ours is not None and document.universe != ours and fits(document, ours):
             text = f"the range changed from {document.universe} to {ours}"

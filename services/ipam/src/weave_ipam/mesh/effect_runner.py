@@ -29,7 +29,7 @@ from weave_ipam.core.values.effects import (
     Publish,
     Quarantine,
     ReadFence,
-    ReadReturns,
+    RecordHoldings,
     RegisterReturn,
     RemovePeer,
     RingChanged,
@@ -37,12 +37,12 @@ from weave_ipam.core.values.effects import (
     WriteFence,
 )
 from weave_ipam.driver.owner import Owner
-from weave_ipam.mesh import message_traces
+from weave_ipam.mesh import holdings, message_traces
 from weave_ipam.mesh.gossip_client import GossipClient
 from weave_model.errors import Conflict, DomainError, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import FIRST, Ended, RingView
+from weave_model.ring import FIRST, RingView
 from weave_runtime.observability.logs import once_per
 from weave_runtime.rpc.watch import Table
 from weave_runtime.tasks.backoff import Backoff
@@ -98,6 +98,7 @@ class EffectRunner:
         self._rng = random.Random()
         self._crowded = Backoff(*CROWDED_S)
         self._registering = Retried("register this peer in Coordination")
+        self._recording = Retried("record the blocks of this peer in Coordination", lapses=True)
         self._expiry: asyncio.TimerHandle | None = None
         self._ring = ring
         self._running: dict[object, asyncio.Task[None]] = {}
@@ -124,8 +125,8 @@ class EffectRunner:
                 self._begin(effect, self._write_fence(effect))
             case RegisterReturn():
                 self._begin(effect, self._register(effect))
-            case ReadReturns(claim):
-                self._begin(effect, self._read_returns(claim))
+            case RecordHoldings():
+                self._begin(effect, self._record(effect))
             case ProposeGenesis(family):
                 self._begin(("genesis", family), self._propose(effect))
             case Persist() | Answer() | Note():
@@ -145,8 +146,11 @@ class EffectRunner:
         if what in self._running or len(self._running) >= MAX_RUNNING:
             work.close()
             peer = self._name if isinstance(what, RegisterReturn) else _peer_of(what)
-            if peer is not None and what not in self._running:
-                self._fence_failed(peer, NotReady(f"{MAX_RUNNING} actions are running"))
+            busy = NotReady(f"{MAX_RUNNING} actions are running")
+            if isinstance(what, RecordHoldings):
+                self._holdings_failed(busy)
+            elif peer is not None and what not in self._running:
+                self._fence_failed(peer, busy)
             return
         task = asyncio.create_task(_quietly(what, work))
         self._running[what] = task
@@ -285,20 +289,21 @@ class EffectRunner:
         for key, wanted in lives.items():
             await self._change_returns(key, partial(fence_book.register, wanted=wanted), attempts=2)
 
-    async def _read_returns(self, claim: int) -> None:
-        """Writes the current value again, because a read may return an older one. Later reads are
-        at least as new as that write."""
-        seen = b""
+    async def _record(self, effect: RecordHoldings) -> None:
+        try:
+            found, fences = await holdings.record(effect, self._joined, self._change)
+        except (DomainError, ValueError) as error:
+            self._holdings_failed(error)
+        else:
+            self._recording.succeeded()
+            is_local = self._gossip.has_local_coordination
+            self._owner.post(
+                partial(self._inputs.holdings_recorded, found, fences, is_local=is_local)
+            )
 
-        def same(value: bytes) -> bytes:
-            nonlocal seen
-            seen = value
-            return value
-
-        await self._change(fence_book.RETURNS, same)
-        found = decode_returns(seen + await self._joined(*fence_book.OVERFLOW))
-        lives = tuple(Ended(each.peer, each.epoch) for each in fence_book.latest(found).values())
-        self._owner.post(lambda now: self._inputs.returns_read(claim, lives, now))
+    def _holdings_failed(self, error: Exception) -> None:
+        self._recording.failed(error)
+        self._owner.post(self._inputs.holdings_failed)
 
     def _drop(self, fence: Fence) -> None:
         """Drops the registration of a life that is over. This is an action of its own, because an

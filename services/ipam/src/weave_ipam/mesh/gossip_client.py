@@ -98,6 +98,8 @@ class GossipClient:
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._gossip = gossip_pb2_grpc.GossipStub(channel)
         self._coordination = gossip_pb2_grpc.CoordinationStub(channel)
+        # Whether Coordination is a file of this machine, as the last `get` has found.
+        self.has_local_coordination = False
         self._own_name: PeerName | None = None
         self._documents: dict[str, Mapping[DocumentKey, Document]] = {}
         self._publisher = Publisher(self._gossip)
@@ -177,6 +179,7 @@ class GossipClient:
             answer = await self._coordination.Get(
                 gossip_pb2.GetRequest(key=key), timeout=CALL_TIMEOUT_S
             )
+        self.has_local_coordination = answer.is_local
         return answer.revision, answer.value
 
     async def compare_and_swap(self, key: str, expected: int, value: bytes) -> int | None:

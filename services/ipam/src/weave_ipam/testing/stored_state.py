@@ -9,6 +9,7 @@ from weave_ipam.core.values.records import (
     AcceptorRecord,
     AllocationGone,
     AllocationRecord,
+    BoundRecord,
     CounterRecord,
     DocumentGone,
     DocumentRecord,
@@ -32,7 +33,7 @@ def with_records(state: State, records: Iterable[Record]) -> State:
     ended = dict(state.ended)
     for record in records:
         match record:
-            case NameRecord() | CounterRecord() | GenesisRecord():
+            case NameRecord() | CounterRecord() | GenesisRecord() | BoundRecord():
                 state = _with_rare(state, record)
             case DocumentRecord():
                 documents[record.family] = record.document
@@ -52,12 +53,16 @@ def with_records(state: State, records: Iterable[Record]) -> State:
                 quarantine.pop(record.address, None)
             case AcceptorRecord():
                 acceptors[record.family] = record.state
-    name, generation, geneses = state.name, state.generation, state.geneses
-    return State(name, documents, allocations, quarantine, acceptors, generation, ended, geneses)
+    name, generation, rare = state.name, state.generation, (state.geneses, state.is_bound)
+    return State(name, documents, allocations, quarantine, acceptors, generation, ended, *rare)
 
 
-def _with_rare(state: State, record: NameRecord | CounterRecord | GenesisRecord) -> State:
+def _with_rare(
+    state: State, record: NameRecord | CounterRecord | GenesisRecord | BoundRecord
+) -> State:
     match record:
+        case BoundRecord():
+            return replace(state, is_bound=True)
         case NameRecord():
             return replace(state, name=record.name)
         case CounterRecord():

@@ -1,4 +1,4 @@
-"""The inputs from Coordination: fences, returns and the first ring."""
+"""The inputs from Coordination: fences, registrations and the first ring."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from weave_ipam.core.takeover.fence_check import CHECK_S
 from weave_ipam.core.values.documents import Fence, Registration
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import FIRST, Ended, Epoch, Genesis
+from weave_model.ring import FIRST, Epoch, Genesis
 
 # With the longest names, the list of registrations is full at about this length. Then each
 # registration drops others, so a peer must not register again at once each time.
@@ -29,6 +29,7 @@ class CoordinationInputs:
         self._own_life = parts.takeovers.own_life
         self._removals = parts.takeovers.removals
         self._fence_check = parts.takeovers.fence_check
+        self._recorder = parts.takeovers.recorder
         self._claimants = tuple(parts.takeovers.claimants.values())
         self._progress = progress
         self._may_register_at = -math.inf
@@ -95,15 +96,27 @@ class CoordinationInputs:
         self._own_life.registered(epoch, found)
         self._progress.touch()
 
-    def returns_read(self, claim: int, lives: Iterable[Ended], now: float) -> None:
-        """Answers `ReadReturns`. `lives` has the registered life of each peer."""
+    def holdings_recorded(
+        self,
+        registrations: Iterable[Registration],
+        fences: Iterable[Fence],
+        now: float,
+        *,
+        is_local: bool = False,
+    ) -> None:
+        """Answers `RecordHoldings` with all registrations, and the fences of its donors.
+        `is_local` says that other machines do not share this Coordination."""
         self._progress.advance(now)
-        epochs = {each.peer: each.epoch for each in lives}
-        for peer, epoch in epochs.items():
-            self._lives.life_seen(peer, epoch)
-        for claimant in self._claimants:
-            if claimant.round is not None:
-                claimant.round.returned(claim, epochs)
+        registered = {each.peer: each for each in registrations}
+        for each in registered.values():
+            self._lives.life_seen(each.peer, each.epoch)
+        self._recorder.recorded(registered, fences, self._progress.now, is_local=is_local)
+        self._progress.touch()
+
+    def holdings_failed(self, now: float) -> None:
+        """Answers `RecordHoldings`: the shell cannot reach Coordination."""
+        self._progress.advance(now)
+        self._recorder.failed(self._progress.now)
         self._progress.touch()
 
     def peers_registered(self, registrations: Iterable[Registration], now: float) -> None:
@@ -117,6 +130,8 @@ class CoordinationInputs:
             if len(self._peers.registered) >= MAY_BE_FULL:
                 self._may_register_at = self._progress.now + CHECK_S * len(self._peers.registered)
             self._own_life.register()
+        if self._recorder.watched():
+            self._progress.touch()
         if self._own_life.is_registered != was_registered or self._own_life.has_later_registration:
             self._progress.touch()
 

@@ -16,6 +16,8 @@ ANSWER_S = 2.0
 # If no donor grants a block, this peer waits for this time and some jitter. Then it asks all of
 # them again.
 ROUND_S = 5.0
+# Documents arrive one by one. The first one may be that of a peer with few addresses.
+HEAR_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +28,8 @@ class Donors:
     ready: tuple[PeerName, ...] = ()
     # Whether each address has an owner, and all owners are reachable.
     complete: bool = False
+    # Whether documents may be missing that show a better donor.
+    is_partial: bool = False
 
 
 @dataclass(slots=True)
@@ -47,6 +51,8 @@ class Want:
     exhausted: bool = False
     # The number of rounds without a grant.
     rounds: int = 0
+    # The first request waits at most until this time for more documents.
+    hears_until: float | None = None
 
     @property
     def has_failed(self) -> bool:
@@ -162,6 +168,10 @@ class BlockRequests:
         requests: list[tuple[PeerName, Prefix]] = []
         for prefix, want in self._wants.items():
             found = donors(prefix)
+            if want.hears_until is None:
+                want.hears_until = want.until = now + HEAR_S
+            if found.is_partial and now < want.hears_until:
+                continue
             want.expire(found, now)
             if want.asked is None:
                 had_failed = want.has_failed

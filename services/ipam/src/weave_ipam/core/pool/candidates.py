@@ -21,6 +21,8 @@ class _Owners:
     sizes: dict[PeerName, int]
     # Whether each address has an owner, and this peer has listed all of its own ones.
     complete: bool
+    # The number of addresses that no document lists.
+    unlisted: int
 
 
 class Candidates:
@@ -55,11 +57,13 @@ class Candidates:
         ]
         ranked.sort()
         is_complete = owners.complete and len(ranked) == len(owners.sizes)
-        return Donors(tuple([peer for _, peer in ranked]), is_complete)
+        is_partial = owners.unlisted > max(owners.sizes.values(), default=0)
+        return Donors(tuple([peer for _, peer in ranked]), is_complete, is_partial)
 
     def _supply(self, peer: PeerName, size: int) -> int:
         free = self._advice.free(peer)
-        return size if free is None else free
+        # The count is rounded down by up to half, and may be older than the last grants.
+        return size if free is None else min(size, 2 * free)
 
 
 def _owners(view: View, prefix: Prefix, me: PeerName) -> _Owners:
@@ -67,10 +71,13 @@ def _owners(view: View, prefix: Prefix, me: PeerName) -> _Owners:
     rest = prefix.size
     is_listed = True
     for segment in view.within(prefix):
+        if segment.title is Title.SHARE:
+            # The document of this seed is on its way, and may show that it has little left.
+            continue
         size = segment.end - segment.start
         rest -= size
         if segment.owner != me:
             sizes[segment.owner] = sizes.get(segment.owner, 0) + size
         else:
             is_listed &= segment.title is Title.LISTED
-    return _Owners(sizes, is_listed and not rest)
+    return _Owners(sizes, is_listed and not rest, rest)

@@ -1,11 +1,13 @@
-"""Answers requests of other peers for blocks of this peer."""
+"""Selects the blocks that other peers get from this one.
+
+The free addresses of a peer are unused while it is off. So each peer gets about an equal share.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from weave_ipam.core.pool import grant_sizes
 from weave_ipam.core.pool.block_requests import ANSWER_S
 from weave_ipam.core.pool.space import Space
 from weave_ipam.core.ring.changes import give
@@ -16,6 +18,13 @@ from weave_ipam.core.values.peers import Peers
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import RingDocument
+
+# The node's own address and one pod.
+_SMALLEST_GRANT = 2
+# Each block costs a route on every node. So no smaller part of a subnet moves without a request.
+_SURPLUS_PARTS = 64
+# In a smaller subnet, a few pods already are a large part.
+_SMALLEST_SHARED = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,10 +104,31 @@ class Donor:
                 if now < until and self._peers.is_reachable(source):
                     yield source, request
 
+    def surplus(self, subnet: Prefix) -> RingDocument | None:
+        """Returns the document with a grant to the smallest reachable owner, if this peer has more
+        than a quarter of the subnet free, and over three times what that one owns."""
+        own, view, free = self._ring.own, self._ring.view, self._space.usable_count(subnet)
+        if own is None or view is None or subnet.size < _SMALLEST_SHARED or 4 * free <= subnet.size:
+            return None
+        if any(self._peers.is_reachable(grant.to) for grant in own.grants):
+            return None
+        poor = [
+            (size, peer)
+            for peer, size in view.sizes().items()
+            if 3 * size < free and peer in self._peers.reachable and self._ring.may_receive(peer)
+        ]
+        gift = self._space.gift(subnet) if poor else None
+        if gift is None or gift.size * _SURPLUS_PARTS < subnet.size:
+            return None
+        _, peer = min(poor)
+        return give(own, [gift], peer, self._ring.replicas.epoch_of(peer))
+
     def _size_for(self, source: PeerName, within: Prefix) -> int:
+        """Returns an equal share, or twice what the peer owns if it needs more: a power of two."""
         segments = self._ring.view.within(within) if self._ring.view is not None else ()
         owned = sum([each.end - each.start for each in segments if each.owner == source])
-        return grant_sizes.wanted(within, owned)
+        peers = max(len(self._peers.names) + 1, len(self._peers.registered))
+        return 1 << max(within.size // peers, owned, _SMALLEST_GRANT).bit_length() - 1
 
     def _has_open_grant(self, source: PeerName, within: Prefix) -> bool:
         grants = self._ring.own.grants if self._ring.own is not None else ()

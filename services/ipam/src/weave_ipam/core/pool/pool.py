@@ -12,11 +12,10 @@ from weave_ipam.core.pool.candidates import Candidates
 from weave_ipam.core.pool.conflicts import Conflicts
 from weave_ipam.core.pool.donor import Donor, Needs
 from weave_ipam.core.pool.space import Space
-from weave_ipam.core.pool.spreading import Spreading
 from weave_ipam.core.ring.changes import give
 from weave_ipam.core.ring.paxos import acceptor_fault
 from weave_ipam.core.ring.ring import Ring
-from weave_ipam.core.ring.view import Title
+from weave_ipam.core.ring.view import Title, View
 from weave_ipam.core.ring.widening import probe_addresses
 from weave_ipam.core.values.documents import (
     TOPIC_PAXOS,
@@ -66,7 +65,7 @@ class Pool:
         self._effects = effects
         self._held: list[Prefix] = []
         self._donor = Donor(ring, self.space, peers, effects, self.quarantine)
-        self._spreading = Spreading(options.default_subnet, self.space, peers)
+        self._shared_view: View | None = None
 
     @property
     def me(self) -> PeerName:
@@ -153,20 +152,15 @@ class Pool:
         for source, request in self._donor.due(now):
             self.donate(source, request, now, needs)
 
-    def spread(self, now: float, *, may_donate: bool) -> bool:
-        """Grants a large block if this peer has most free addresses. Returns whether it did."""
-        own, view = self.ring.own, self.ring.view
-        if not self._spreading.is_due(now):
+    def share_surplus(self) -> bool:
+        """Grants a block if a takeover has left this peer too many. Returns whether it did."""
+        if self.ring.view is self._shared_view:
             return False
-        sizes = view.sizes() if view is not None and own is not None and not own.grants else {}
-        owned = {peer: size for peer, size in sizes.items() if self.ring.may_receive(peer)}
-        peer = self._spreading.choose(owned if may_donate else {}, now)
-        if own is None or peer is None:
-            return False
-        gift = self.space.gift(self.options.default_subnet, size=self._spreading.size)
-        if gift is not None:
-            self._write(give(own, [gift], peer, self.ring.replicas.epoch_of(peer)))
-        return gift is not None
+        self._shared_view = self.ring.view
+        document = self._donor.surplus(self.options.default_subnet)
+        if document is not None:
+            self._write(document)
+        return document is not None
 
     def hand_over(self, to: PeerName) -> int:
         """Grants all blocks of this peer to `to`, with their used and quarantined addresses.
@@ -210,7 +204,6 @@ class Pool:
             initial.deadline if needs_step else None,
             self.block_requests.deadline,
             self.advice.deadline,
-            self._spreading.deadline,
         )
         return [due for due in found if due is not None] + self.conflicts.deadlines()
 

@@ -18,6 +18,9 @@ from weave_model.prefix import Family, Prefix, coalesce, cover, subtract
 # The pool remembers the last allocated address of this many subnets. In others the search begins at
 # the first address.
 MAX_CURSORS = 256
+# After this many allocations, the search begins at the first address again. So the pods stay close
+# together, and large blocks stay free for other peers.
+ROTATION = 512
 
 
 class Space:
@@ -41,7 +44,8 @@ class Space:
         # The blocks without the reserved addresses.
         self._held_starts: list[int] = []
         self._held_ends: list[int] = []
-        self._cursors: dict[Prefix, int] = {}
+        # For each subnet: the begin of the next search, and the allocations in this rotation.
+        self._cursors: dict[Prefix, tuple[int, int]] = {}
 
     # Blocks of this peer
 
@@ -204,17 +208,19 @@ class Space:
         gives those of the whole range to its probe pods.
         """
         first, end = allocatable(subnet)
-        begin = self._cursors.get(subnet, first)
+        begin, _ = self._cursors.get(subnet, (first, 0))
         address = self._first_free(begin, end)
         if address is None:
             address = self._first_free(first, begin)
         return address
 
     def rotate(self, subnet: Prefix, address: int) -> None:
-        """Makes the next search in `subnet` begin behind `address`."""
+        """Makes the next search in `subnet` begin behind `address`, unless a rotation ends."""
         if subnet not in self._cursors and len(self._cursors) >= MAX_CURSORS:
             del self._cursors[next(iter(self._cursors))]
-        self._cursors[subnet] = address + 1
+        _, count = self._cursors.pop(subnet, (0, 0))
+        if count + 1 < ROTATION:
+            self._cursors[subnet] = address + 1, count + 1
 
     def gift(
         self, within: Prefix, kept: frozenset[int] = frozenset(), size: int | None = None
@@ -222,8 +228,8 @@ class Space:
         """Returns the block for a peer that requests one inside `within`. None: there is no free
         block. The block has none of the addresses in `kept`.
 
-        It is the largest free block, and the last one if several have the same size. If it has more
-        than half of the free addresses, the peer gets only its upper half. If that is more
+        It is the largest free block, and the last one if several have the same size. If it has well
+        over half of the free addresses, the peer gets only its upper half. If that is more
         than `size`, a power of two, the peer gets a block of this size.
 
         Each granted block has an address that `find` can return. Otherwise peers without free
@@ -246,7 +252,7 @@ class Space:
                         best = prefix
         if best is None:
             return None
-        most = best.size // 2 if not best.is_host and best.size * 2 > total else best.size
+        most = best.size // 2 if not best.is_host and 16 * best.size > 9 * total else best.size
         if size is not None and size < most:
             best, most = self._best_fit(free, size), size
         while best.size > most:

@@ -7,8 +7,9 @@ block to its grants (`give`). The receiver adds it to its blocks, and the donor 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from weave_ipam.core.ring.limits import MAX_GENERATION
 from weave_ipam.core.ring.view import Title, View, has_arrived
@@ -26,17 +27,27 @@ from weave_model.ring import (
 )
 
 
+class Offer(NamedTuple):
+    """A grant to this peer that it has not listed yet. `epoch` is the life of the donor."""
+
+    donor: PeerName
+    epoch: Epoch
+    grant: Grant
+
+
 @dataclass(frozen=True, slots=True)
 class Standing:
     """The conditions of this peer, from which its next document follows.
 
     `epoch` is its life, `ended` has the ended lives of all peers, and `claim` is its current claim.
+    `permitted` has the offers that it may list. None: it may list all.
     """
 
     me: PeerName
     epoch: Epoch
     ended: Mapping[PeerName, Epoch]
     claim: Claim | None = None
+    permitted: Container[Offer] | None = None
 
 
 def settle(
@@ -92,27 +103,19 @@ def settle(
     )
 
 
-def _arrivals(
-    view: View,
-    own: RingDocument,
-    documents: Mapping[PeerName, RingDocument],
-    standing: Standing,
-) -> tuple[list[Block], tuple[Received, ...]]:
-    """Returns the new blocks that other peers have granted to this one, and the next list
-    `received`.
+def offers(documents: Mapping[PeerName, RingDocument], standing: Standing) -> Iterator[Offer]:
+    """Yields the grants that this peer can list now.
 
-    The grants of each donor are taken in order. A grant inside the claim of another peer waits, and
-    the later grants of that donor wait, too.
+    The grants of each donor are taken in order. If one is inside the claim of another peer, or is
+    not permitted, it waits. Then the later grants of that donor wait, too.
     """
-    me, ended = standing.me, standing.ended
-    known = {each.donor: each for each in own.received}
+    me, permitted = standing.me, standing.permitted
     claimed = [
         prefix
         for writer, document in documents.items()
         if writer != me and document.claim is not None
         for prefix in document.claim.prefixes
     ]
-    blocks: list[Block] = []
     for donor, document in documents.items():
         ours = [g for g in document.grants if g.to == me and g.epoch == standing.epoch]
         if donor == me or not ours:
@@ -120,10 +123,27 @@ def _arrivals(
         for grant in sorted(ours, key=lambda grant: grant.number):
             if has_arrived(grant, donor, documents):
                 continue
-            if any(prefix.overlaps(grant.prefix) for prefix in claimed):
+            offer = Offer(donor, document.epoch, grant)
+            is_claimed = any(prefix.overlaps(grant.prefix) for prefix in claimed)
+            if is_claimed or (permitted is not None and offer not in permitted):
                 break
-            blocks += _granted(view, grant, me)
-            known[donor] = Received(donor, document.epoch, grant.number)
+            yield offer
+
+
+def _arrivals(
+    view: View,
+    own: RingDocument,
+    documents: Mapping[PeerName, RingDocument],
+    standing: Standing,
+) -> tuple[list[Block], tuple[Received, ...]]:
+    """Returns the new blocks that other peers have granted to this one, and the next list
+    `received`."""
+    known = {each.donor: each for each in own.received}
+    blocks: list[Block] = []
+    for donor, epoch, grant in offers(documents, standing):
+        blocks += _granted(view, grant, standing.me)
+        known[donor] = Received(donor, epoch, grant.number)
+    ended = standing.ended
     received = [each for each in known.values() if each.epoch >= ended.get(each.donor, FIRST)]
     return blocks, tuple(sorted(received))
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
-from weave_ipam.core.ring.changes import Standing, held, settle
+from weave_ipam.core.ring.changes import Offer, Standing, held, settle
 from weave_ipam.core.ring.genesis import differing, seeds_within
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.replicas import Replicas
@@ -18,6 +19,14 @@ from weave_ipam.core.values.records import DocumentRecord
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, subtract
 from weave_model.ring import Claim, Ended, Epoch, RingDocument
+
+
+class Receipt(NamedTuple):
+    """Coordination has the holdings of the life `epoch` with this stamp. They cover `offers`."""
+
+    epoch: Epoch
+    stamp: int
+    offers: frozenset[Offer] = frozenset()
 
 
 class OwnDocument:
@@ -38,6 +47,9 @@ class OwnDocument:
         # The last values for which `settle` found nothing to write.
         self._settled: tuple[object, ...] = ()
         self._has_lost = False
+        # Whether this peer lists a grant only with a receipt for it.
+        self.is_bound = True
+        self.receipt: Receipt | None = None
 
     def claim(self, claim: Claim | None, ended: tuple[Ended, ...]) -> None:
         """Sets the claim and the ended lives of the next version. None ends the claim."""
@@ -62,11 +74,15 @@ class OwnDocument:
         """
         before = self._replicas.own
         claim, changes = (self._claim, self._ended), (self._replicas.changes, self._lives.changes)
-        basis = view, epoch, claim, changes, self._unaware()
+        basis = view, epoch, claim, changes, self._unaware(), self.receipt, self.is_bound
         if basis == self._settled:
             return False
-        standing = Standing(self._peers.me, epoch, self._lives.ended, self._claim)
+        receipt = self._take_receipt(epoch)
+        permitted = receipt.offers if self.is_bound else None
+        standing = Standing(self._peers.me, epoch, self._lives.ended, self._claim, permitted)
         document = settle(view, before, documents, standing)
+        if document is not None and receipt.stamp:
+            document = replace(document, stamp=receipt.stamp)
         if document is None or (document := self._completed(document)) == before:
             self._settled = basis
             return False
@@ -85,6 +101,15 @@ class OwnDocument:
         if own is not None:
             key = family_key(own.universe.family)
             self._effects.append(Publish(TOPIC_RING, key, own))
+
+    def _take_receipt(self, epoch: Epoch) -> Receipt:
+        """Returns the receipt of this life. Its offers count once, because already the first
+        version with its stamp must be complete."""
+        receipt = self.receipt
+        if receipt is None or receipt.epoch != epoch:
+            return Receipt(epoch, 0)
+        self.receipt = receipt._replace(offers=frozenset())
+        return receipt
 
     def _put(self, document: RingDocument) -> None:
         self._replicas.put_own(document)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from weave_ipam.core.ring.changes import held, renewed
+from weave_ipam.core.ring.changes import Offer, Standing, held, offers, renewed
 from weave_ipam.core.ring.genesis import differing, standing
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.limits import document_fault
 from weave_ipam.core.ring.lives import Lives
-from weave_ipam.core.ring.own_document import OwnDocument
+from weave_ipam.core.ring.own_document import OwnDocument, Receipt
 from weave_ipam.core.ring.replicas import Replicas
 from weave_ipam.core.ring.report import RingReport
 from weave_ipam.core.ring.view import View, compute_view
@@ -101,6 +101,21 @@ class Ring:
         """
         return max(epoch, self.replicas.epoch_of(peer)) <= self._lives.begun.get(peer, FIRST)
 
+    def offers(self, epoch: Epoch) -> list[Offer]:
+        """Returns the grants that the life `epoch` of this peer can list once it has recorded
+        them."""
+        return list(offers(self._documents, Standing(self._peers.me, epoch, self._lives.ended)))
+
+    def stamp_of(self, peer: PeerName) -> int | None:
+        """Returns the stamp in the document of a living peer. It is 0 if the peer has another range
+        or ring. None: this peer has no document of it."""
+        if peer in self.report.rejected:
+            return 0
+        document = self._documents.get(peer)
+        if document is None:
+            return None
+        return document.stamp if document.universe == self.universe else 0
+
     def held(self) -> list[Prefix]:
         """Returns the blocks in the document of this peer. Empty if the life that wrote it is
         over."""
@@ -173,6 +188,11 @@ class Ring:
         None ends the claim."""
         self._is_stale = True
         self._document.claim(claim, ended)
+
+    def bind(self, receipt: Receipt | None, *, is_bound: bool) -> None:
+        """Sets the receipt of the last record. A bound peer lists only the grants that it names."""
+        self._is_stale |= receipt is not None or is_bound != self._document.is_bound
+        self._document.receipt, self._document.is_bound = receipt, is_bound
 
     def write(self, document: RingDocument) -> None:
         """Stores a new document of this peer, and then publishes it."""

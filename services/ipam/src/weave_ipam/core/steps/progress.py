@@ -16,7 +16,7 @@ from weave_ipam.core.values.effects import Answer, Effect, Persist, RequestId
 from weave_ipam.core.values.options import Options
 from weave_ipam.core.values.records import QuarantineGone
 from weave_ipam.core.values.results import Primed
-from weave_model.prefix import Prefix
+from weave_model.prefix import Prefix, overlap
 from weave_model.ring import FIRST, Epoch
 
 # One input needs only a few passes: a document changes the view, the view changes the life of this
@@ -57,6 +57,8 @@ class Progress:
         # this peer after their last run.
         self._needs_takeovers = True
         self._due: float | None = None
+        # Whether this peer may not record its holdings yet. No input marks the end of that wait.
+        self._is_unsure = True
         self._epoch: Epoch | None = None
 
     @property
@@ -192,7 +194,7 @@ class Progress:
                 self._create_ring(pool, now)
             if not self._missing and not pool.ring.replicas.writers:
                 pool.ring.initial.check_soon(now)
-        if is_due:
+        if is_due or (self._is_unsure and self.obstacle() is None):
             self._take_over(now, may_claim=may_gain and self._epoch is not None)
         # This peer grants its blocks only after it knows that its life is not over. Otherwise
         # another peer may own them now.
@@ -208,9 +210,12 @@ class Progress:
         for pool in self._pools:
             if may_donate and pool.has_postponed:
                 pool.donate_postponed(now, parts.queue.needs(pool.family))
-            if pool.spread(now, may_donate=may_donate):
+            if may_donate and pool.share_surplus():
                 self.touch()
             wanted = parts.queue.wanted_prefixes(pool.family) if is_registered else set()
+            if wanted and (granted := parts.takeovers.recorder.granted):
+                # Otherwise each donor would grant a block while Coordination is away.
+                wanted = {prefix for prefix in wanted if not overlap([prefix], granted)}
             pool.ask(wanted, now, recover=may_gain and is_registered)
             self._needs_pass |= pool.is_supplied
             pool.publish_advice(now)
@@ -241,6 +246,9 @@ class Progress:
         takeovers = self._parts.takeovers
         if takeovers.step(now, may_claim=may_claim):
             self.touch()
+        self._is_unsure = self.unknown() is not None or bool(self._parts.peers.collision)
+        may_record = not (self._is_unsure or takeovers.own_life.has_left)
+        takeovers.recorder.step(now, self._epoch if may_record else None)
         self._due = takeovers.deadline()
 
     def _create_ring(self, pool: Pool, now: float) -> None:

@@ -62,12 +62,16 @@ class Recovery:
 
     def check_registration(self) -> bool:
         """Returns whether the registration shows a loss of state. After a reboot, no address in use
-        shows it."""
-        parts = self._parts
-        for pool in parts.pools.values():
-            if pool.ring.own is not None:
-                return False
-        is_lost = parts.takeovers.own_life.has_later_registration
+        shows it.
+
+        The registration may be false. So a peer with documents keeps its life until it needs a
+        block, which only the registered life can record.
+        """
+        takeovers = self._parts.takeovers
+        is_lost = takeovers.own_life.has_later_registration and (
+            takeovers.recorder.is_blocked
+            or all(pool.ring.own is None for pool in self._parts.pools.values())
+        )
         if is_lost:
             self._notice_loss()
         return is_lost

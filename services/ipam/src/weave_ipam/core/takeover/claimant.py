@@ -1,25 +1,24 @@
-"""Claims space without an owner. This peer takes it when all living peers have acknowledged.
+"""Claims space without an owner. This peer takes the part that no living peer holds.
 
-A peer that does not answer may own a part of the space, so the claim waits for it. The peer comes
-back, or it is removed, too.
+Each peer says that in its acknowledgement. The recorded holdings of a silent peer answer for it.
+The part that it may hold waits until the peer comes back, or is removed, too.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from itertools import chain
 
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.ring.changes import give, take
 from weave_ipam.core.ring.lives import Lives
-from weave_ipam.core.takeover.round import ASK_AGAIN_S, Round
-from weave_ipam.core.values.documents import ClaimQuestion, Fence
+from weave_ipam.core.takeover.round import ASK_AGAIN_S, SILENT_S, Round
+from weave_ipam.core.values.documents import ClaimQuestion, Fence, Registration
 from weave_ipam.core.values.effects import (
     Effect,
     Note,
     ReadFence,
-    ReadReturns,
     SendMessage,
     Severity,
 )
@@ -59,6 +58,8 @@ class Claimant:
         self._effects = effects
         self._is_wanted = False
         self._within: list[Prefix] | None = None
+        # The parts that silent peers may hold. They get a claim of their own after the current one.
+        self._postponed: list[Prefix] = []
         self._unowned_since: float | None = None
         # The life in which this process has looked for addresses of its pods without an owner.
         self._life = FIRST
@@ -83,7 +84,13 @@ class Claimant:
             # Many lives may end at once, and each new claim costs a message to each peer.
             self.deadline = current.began + ASK_AGAIN_S
             return now >= self.deadline and self._begin(unowned, now)
-        missing = self.missing()
+        current.is_overdue = now >= current.began + SILENT_S
+        awaited = self._awaited(current, current.returns)
+        held = list(chain.from_iterable(awaited.values()))
+        if held and subtract(current.free, held):
+            self._postponed += held
+            return self._begin(unowned, now)
+        missing = sorted(awaited)
         if not missing and now < current.began + SETTLE_S:
             self.deadline = current.began + SETTLE_S
         elif missing or current.returns is None or self._unconfirmed(current):
@@ -109,10 +116,42 @@ class Claimant:
         """Returns the peers whose answer the claim needs. Without a claim: the other claimants."""
         if self.round is None:
             return sorted(self.ring.replicas.claims_of_others()) if self.ring.unowned() else []
+        return sorted(self._awaited(self.round, self.round.returns))
+
+    def _awaited(
+        self, current: Round, registered: Mapping[PeerName, Registration] | None
+    ) -> dict[PeerName, list[Prefix]]:
+        """Returns the peers that may hold a part of the claim, each with that part, or with none
+        if it is unknown. Without `registered`, it goes by the watch of Coordination."""
+        registered = self._peers.registered if registered is None else registered
+        found: dict[PeerName, list[Prefix]] = {}
+        for peer in self._unanswered(current):
+            is_silent = current.is_overdue or not self._peers.is_reachable(peer)
+            held = self._held_by(registered.get(peer), current) if is_silent else None
+            if held is None:
+                found[peer] = []
+            elif part := intersect(held, current.free):
+                found[peer] = part
+        return found
+
+    def _unanswered(self, current: Round) -> list[PeerName]:
         known = {*self._peers.names, *self.ring.replicas.writers, *self.ring.owners}
-        others = {*self._unmet(known), *(self.round.returns or ()), *self._lives.begun}
+        others = {*self._unmet(known), *(current.returns or ()), *self._lives.begun}
         names = {*known, *others} - {self._peers.me}
-        return sorted(peer for peer in names if self._is_missing(peer, self.round))
+        return [peer for peer in names if self._owes_answer(peer, current)]
+
+    def _held_by(
+        self, registration: Registration | None, current: Round
+    ) -> tuple[Prefix, ...] | None:
+        """Returns the addresses that a peer may hold, beyond those that its document had when the
+        claim began. None: it may hold any."""
+        if registration is None or registration.holdings is None:
+            return None
+        peer, holdings = registration.peer, registration.holdings
+        if registration.epoch != self._lives.before(peer) or self.ring.stamp_of(peer) == 0:
+            return None
+        is_complete = holdings.stamp == current.stamps.get(peer)
+        return holdings.used if is_complete else (*holdings.used, *holdings.blocks)
 
     def _claim_back(self, unowned: list[Prefix], now: float) -> bool:
         """A peer that was removed while its pods run claims their addresses at once, so that they
@@ -147,10 +186,11 @@ class Claimant:
         removed = {*known, *lives.last_removed(me)} - current.fenced - {me}
         return sorted(peer for peer in removed if not lives.has_begun(peer))
 
-    def _is_missing(self, peer: PeerName, current: Round) -> bool:
+    def _owes_answer(self, peer: PeerName, current: Round) -> bool:
         life, answer = self._lives.before(peer), current.answers.get(peer)
         is_over = self._lives.is_removed(peer)
-        is_back = self._peers.is_reachable(peer) or (current.returns or {}).get(peer, -1) >= life
+        registered = (current.returns or {}).get(peer)
+        is_back = self._peers.is_reachable(peer) or bool(registered and registered.epoch >= life)
         # The claim must end all earlier lives, because one of their grants may still be on its way.
         return (is_back or not is_over) and (answer is None or answer.epoch != life)
 
@@ -185,11 +225,12 @@ class Claimant:
     def _begin(self, unowned: list[Prefix], now: float) -> bool:
         claimed = chain.from_iterable(self.ring.replicas.claims_of_others().values())
         wanted = unowned if self._within is None else intersect(unowned, self._within)
-        prefixes = subtract(wanted, claimed)[:MAX_PREFIXES]
+        prefixes = subtract(wanted, (*claimed, *self._postponed))[:MAX_PREFIXES]
         if not prefixes:
             return self._end() if self.round is not None else False
         claim = Claim(self._rng.getrandbits(62), tuple(prefixes))
-        self.round = Round(claim, now, self._lives.changes, prefixes)
+        stamps = {peer: self.ring.stamp_of(peer) for peer in self.ring.replicas.writers}
+        self.round = Round(claim, now, self._lives.changes, prefixes, stamps)
         unread = [peer for peer in self._unconfirmed(self.round) if peer not in self._lives.fences]
         self._effects.extend(map(ReadFence, unread))
         self.begun += 1
@@ -207,20 +248,22 @@ class Claimant:
         return tuple(Ended(peer, self._lives.before(peer)) for peer in sorted(named))
 
     def _ask(self, current: Round, missing: list[PeerName], now: float) -> None:
-        """Asks the missing peers about the claim. If all peers have answered, asks Coordination
-        which removed peers are back."""
+        """Asks the missing peers about the claim. If none is missing, this peer records the
+        claim in Coordination, and so learns which peers have registered since."""
         if current.may_ask(now):
             question = ClaimQuestion(self.ring.universe, current.claim.number)
             if missing:
                 asked = filter(self._peers.is_reachable, missing)
                 self._effects.extend(SendMessage(peer, question) for peer in asked)
             elif current.returns is None:
-                self._effects.append(ReadReturns(current.claim.number))
+                current.needs_record = True
             else:
                 self._effects.extend(map(ReadFence, self._unconfirmed(current)))
         doubtful = [p for p in missing if p in current.answers or not self._peers.is_reachable(p)]
         if doubtful and current.may_look(now):
             self._effects.extend(map(ReadFence, doubtful))
+            if not self._awaited(current, None):
+                current.restart()  # They have recorded their holdings since this peer read them.
         self.deadline = current.asked_at + ASK_AGAIN_S
 
     def _complete(self, current: Round, unowned: list[Prefix]) -> bool:
@@ -236,13 +279,15 @@ class Claimant:
         self.ring.write(document)
         if gained:
             size = sum(prefix.size for prefix in gained)
-            text = f"{size} IPs without an owner taken over: all peers have acknowledged the claim"
+            text = f"{size} IPs without an owner taken over: no other peer holds them"
             self._effects.append(Note(Severity.INFO, text))
         return True
 
     def _end(self) -> bool:
         self.round = None
         self._unowned_since = None
+        self._is_wanted |= bool(self._postponed)
+        self._postponed = []
         self.done = self.begun
         self.ring.claim(None, ())
         return True

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from weave_ipam.core.values.documents import Acknowledgement
+from weave_ipam.core.values.documents import Acknowledgement, Registration
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, intersect, subtract
-from weave_model.ring import Claim, Epoch
+from weave_model.ring import Claim
 
 # The interval between two questions to a peer that has not answered.
 ASK_AGAIN_S = 1.0
 # The interval between two reads of the fence of an awaited peer. Its life may have ended.
 LOOK_AGAIN_S = 10.0
+# A reachable peer counts as silent if it has not answered after this time.
+SILENT_S = 10.0
 
 
 @dataclass(slots=True)
@@ -27,17 +29,31 @@ class Round:
     # again. None: it must begin again anyway.
     lives: int | None
     free: list[Prefix]
+    # The stamps in the documents of the other peers when the claim began.
+    stamps: Mapping[PeerName, int | None]
     answers: dict[PeerName, Acknowledgement] = field(default_factory=dict)
     asked_at: float = -1.0
     looked_at: float = 0.0
-    # The removed peers that are back, with their lives. None until Coordination has answered.
-    returns: Mapping[PeerName, Epoch] | None = None
+    is_overdue: bool = False
+    # Whether this peer must record its holdings with this claim now.
+    needs_record: bool = False
+    # Whether such a record has begun after the last new answer.
+    is_recording: bool = False
+    # The registrations that Coordination had after that record. None until it has answered.
+    returns: Mapping[PeerName, Registration] | None = None
     # The removed peers whose fence Coordination still had after that answer.
     fenced: set[PeerName] = field(default_factory=set)
 
     def acknowledge(self, source: PeerName, message: Acknowledgement) -> None:
-        """Takes an answer to this claim, and leaves out the parts with a living owner."""
+        """Takes an answer to this claim, and leaves out the parts with a living owner.
+
+        Before its answer, the peer may have passed a block on to a silent one. So holdings count
+        only if they were read after the last answer.
+        """
         if message.number == self.claim.number:
+            if message != self.answers.get(source):
+                self.returns, self.is_recording = None, False
+                self.fenced.clear()
             self.free = subtract(self.free, message.owned)
             self.answers[source] = message
 
@@ -58,10 +74,10 @@ class Round:
             used += answer.used
         return contested
 
-    def returned(self, number: int, lives: Mapping[PeerName, Epoch]) -> None:
-        """Takes the registered lives, if they were read for this claim."""
-        if number == self.claim.number:
-            self.returns, self.asked_at = lives, -1.0
+    def returned(self, registered: Mapping[PeerName, Registration]) -> None:
+        """Takes the registrations that were read after the record of this claim."""
+        if self.is_recording:
+            self.returns, self.asked_at, self.needs_record = registered, -1.0, False
 
     def fence_read(self, peer: PeerName, *, is_old: bool) -> None:
         """Confirms a fence that was there before the claim. Otherwise the claim begins again."""

@@ -12,6 +12,7 @@ from weave_ipam.core.ring.own_life import OwnLife
 from weave_ipam.core.ring.view import Title
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.fence_check import FenceCheck
+from weave_ipam.core.takeover.recorder import Recorder
 from weave_ipam.core.takeover.removals import Removals
 from weave_ipam.core.values.clock import earlier
 from weave_ipam.core.values.documents import Acknowledgement, ClaimQuestion
@@ -46,7 +47,9 @@ class Takeovers:
         }
         self._is_claiming = False
         self.fence_check = FenceCheck(peers, lives, self.own_life, rng, effects)
-        self.removals = Removals(peers, lives, tuple(self.claimants.values()), effects)
+        claimants = tuple(self.claimants.values())
+        self.removals = Removals(peers, lives, claimants, effects)
+        self.recorder = Recorder(peers, tuple(pools.values()), claimants, rng, effects)
 
     def step(self, now: float, *, may_claim: bool) -> bool:
         """Continues claims and removals. Returns whether the own document must be written."""
@@ -64,7 +67,8 @@ class Takeovers:
         first = self.fence_check.deadline
         for claimant in self.claimants.values():
             first = earlier(first, claimant.deadline)
-        return earlier(self.own_life.deadline, first if self._is_claiming else None)
+        first = earlier(self.recorder.deadline, first if self._is_claiming else None)
+        return earlier(self.own_life.deadline, first)
 
     def asked(self, source: PeerName, question: ClaimQuestion) -> None:
         """Another peer asks about its claim. This peer answers only if it knows its own life.

@@ -25,13 +25,26 @@ TOPIC_MESSAGES = "ipam"
 TOPICS_NEEDED = frozenset({TOPIC_RING, TOPIC_PAXOS})
 
 
+class Holdings(NamedTuple):
+    """The addresses that one life of a peer may hold, see docs/adr/0036.
+
+    A ring document with this `stamp` is complete, and replaces `blocks`. `used` has the addresses
+    that pods of the peer use outside its blocks.
+    """
+
+    stamp: int
+    blocks: tuple[Prefix, ...] = ()
+    used: tuple[Prefix, ...] = ()
+
+
 class Registration(NamedTuple):
     """The current life of a peer, as Coordination has it. `nickname` is usually the name of the
-    node."""
+    node. Without `holdings`, the peer may hold any address."""
 
     peer: PeerName
     epoch: Epoch
     nickname: str = ""
+    holdings: Holdings | None = None
 
 
 @dataclass(frozen=True, slots=True, order=True)

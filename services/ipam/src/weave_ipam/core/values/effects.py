@@ -136,15 +136,16 @@ class RegisterReturn:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadReturns:
-    """Read from Coordination the registered lives of all peers. The answer must not come from a
-    cache.
+class RecordHoldings:
+    """Write this registration with its holdings to Coordination. Then read the registrations of all
+    peers, and the fences of `donors`. No answer may be older than the write.
 
-    The shell answers with `returns_read`. If it cannot reach Coordination, it does not answer, and
-    the core asks again. `claim` is the number of the claim that needs the answer.
+    If Coordination has no room for the holdings, the shell removes the former ones instead. It
+    answers with `holdings_recorded`, or with `holdings_failed`.
     """
 
-    claim: int
+    registration: Registration
+    donors: tuple[PeerName, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -187,7 +188,7 @@ Effect = (
     | ReadFence
     | WriteFence
     | RegisterReturn
-    | ReadReturns
+    | RecordHoldings
     | ProposeGenesis
     | RemovePeer
     | Note

@@ -129,8 +129,14 @@ class EndedOrderRecord:
     peers: tuple[PeerName, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class BoundRecord:
+    """This peer has begun to record its holdings, so a claim may rely on them."""
+
+
 Record = (
     NameRecord
+    | BoundRecord
     | EndedOrderRecord
     | DocumentRecord
     | DocumentGone
@@ -161,3 +167,5 @@ class State:
     ended: Mapping[PeerName, Epoch] = field(default_factory=dict)
     # The first ring of each range, as Coordination had it.
     geneses: Mapping[Prefix, Genesis] = field(default_factory=dict)
+    # Whether the store has a `BoundRecord`.
+    is_bound: bool = False
