@@ -46,7 +46,10 @@ class _RingMessages:
 class Node(Protocol):
     """The parts of the process that the service needs."""
 
-    ring: Table[Family, RingView]
+    @property
+    def ring(self) -> Table[Family, RingView]:
+        """The rings for watchers."""
+        ...
 
     @property
     def store_name(self) -> str:

@@ -29,6 +29,7 @@ from weave_ipam.errors import NameChanged, RangeUnfit, Starting
 from weave_ipam.mesh.effect_runner import EffectRunner
 from weave_ipam.mesh.gossip_client import GossipClient, Identity
 from weave_ipam.mesh.inputs import TOPICS, MeshInputs, seen_documents
+from weave_ipam.mesh.ring_table import RingTable
 from weave_ipam.removal.deleted_nodes import Departures
 from weave_ipam.removal.leavers import Leavers
 from weave_ipam.removal.unmet_peers import UnmetPeers
@@ -36,7 +37,6 @@ from weave_ipam.start import identity
 from weave_ipam.start.range_change import accepted, pod_addresses
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
-from weave_model.ring import RingView
 from weave_runtime.configuration.addresses import hide_password
 from weave_runtime.filesystem import cluster_ranges
 from weave_runtime.lifecycle import removal
@@ -44,7 +44,6 @@ from weave_runtime.lifecycle.boot import current_boot_id
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.latency import Latency
 from weave_runtime.rpc.client import connect
-from weave_runtime.rpc.watch import Table
 from weave_runtime.store import Store, former_state, open_store
 from weave_runtime.tasks.backoff import LONGEST_RETRY_S
 from weave_runtime.tasks.waits import is_set_within
@@ -60,7 +59,7 @@ class Node:
     """
 
     def __init__(self, config: Config, supervisor: Supervisor) -> None:
-        self.ring: Table[Family, RingView] = Table()
+        self.ring = RingTable()
         self.latency = Latency()
         self._config = config
         self._supervisor = supervisor
@@ -223,6 +222,9 @@ class Node:
         inputs.replay(seen_documents(entries), state.ended)
         if state.documents:
             owner.post(lambda _: self.ring.complete())
+        else:
+            # The state may be lost. With a stored ring, a missing family is a new one without pods.
+            self.ring.hold_until(each.family for each in families)
         self._runner = EffectRunner(
             owner, self._gossip, self.ring, self._is_last_life, Removals.of(entries)
         )
