@@ -92,6 +92,27 @@ async def test_node_status_reports_again_for_a_node_that_was_registered_again(
         await eventually(lambda: conditions(server))
 
 
+@pytest.mark.parametrize(
+    ("status", "reason", "is_kept"),
+    [("False", "WeaveIsUp", True), ("False", "WeaveIsRemoved", False), ("True", "NoRoute", False)],
+)
+async def test_node_status_keeps_the_time_since_which_the_node_is_served(
+    server: FakeApiServer, status: str, reason: str, is_kept: bool
+) -> None:
+    item, since = node("a", "127.0.0.1"), "2024-12-01T00:00:00Z"
+    report = {"status": status, "reason": reason, "lastTransitionTime": since}
+    item["status"]["conditions"] = [{"type": "NetworkUnavailable", **report}]
+    await server.put(NODE, item)
+
+    async with (
+        HttpServer("127.0.0.1:0", ready=lambda: "") as http,
+        reporting(server, lambda: "uid-a", http.port),
+    ):
+        await eventually(lambda: "message" in conditions(server)[0])
+
+    assert (conditions(server)[0]["lastTransitionTime"] == since) == is_kept
+
+
 async def test_why_not_ready_gives_the_reason_of_the_service() -> None:
     async with HttpServer("127.0.0.1:0", ready=lambda: "ipam: no space left") as http:
         port = http.port

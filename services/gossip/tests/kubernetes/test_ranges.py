@@ -11,10 +11,12 @@ import pytest
 from weave_gossip.config import Config
 from weave_gossip.errors import StartError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
+from weave_gossip.kubernetes.node_status import MESSAGE
 from weave_gossip.kubernetes.ranges import keeper
 from weave_gossip.kubernetes.ranges.choice import joined
 from weave_kubernetes.survey import NODES, SERVICE_CIDRS, SYSTEM, WORKS, prefixes
 from weave_kubernetes.testing.api_server import node
+from weave_model.prefix import Family
 from weave_runtime.filesystem import cluster_ranges
 from weave_runtime.lifecycle import removal
 from weave_runtime.problems import problem_file
@@ -26,6 +28,8 @@ OLD, USUAL = "10.32.0.0/12", "10.244.0.0/16"
 DUAL = "10.244.0.0/16,fd00:10:244::/56"
 AGENTS = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
 RECORD = f"{SYSTEM}/configmaps/weave-net"
+# These times are before and after the creation of the DaemonSet.
+EARLIER, LATER = "2024-12-01T00:00:00Z", "2025-02-01T00:00:00Z"
 
 
 def sliced(*cidrs, name="n1", address="192.168.1.1"):
@@ -197,12 +201,13 @@ async def test_new_node_waits_until_a_lost_record_is_back(server, tmp_path):
     await keeping
 
 
-def served_pod(address, since="2025-02-01T00:00:00Z", reason=WORKS):
-    """A pod on n2, and an install of January 2025."""
+def served_pod(address, since=LATER, reason=WORKS, served_since=LATER, message=MESSAGE):
+    """A pod on n2, and a DaemonSet of January 2025."""
     ((path, item),) = pod(address, nodeName="n2").items()
     item["status"] |= {"startTime": since, "containerStatuses": [{"state": {"running": {}}}]}
     other = node("n2", "192.168.1.2")
-    other["status"]["conditions"] = [{"reason": reason}]
+    report = {"reason": reason, "message": message, "lastTransitionTime": served_since}
+    other["status"]["conditions"] = [{"type": "NetworkUnavailable", "status": "False", **report}]
     agents = {"metadata": {"name": "weave-net", "creationTimestamp": "2025-01-01T00:00:00Z"}}
     return {path: item, f"{NODES}/n2": other, AGENTS: agents}
 
@@ -237,6 +242,33 @@ async def test_node_waits_for_the_range_of_running_pods(
     assert problem_file.read(tmp_path / "gossip") == []
 
 
+async def test_new_node_waits_for_pods_that_are_older_than_a_recreated_daemon_set(
+    server, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(keeper, "PATIENT_LOOKS", 0)
+    await fill(server, served_pod("10.244.0.7", EARLIER, served_since=EARLIER))
+
+    joining, problem = await waiting(server, tmp_path)
+
+    assert "pods run on n2" in problem.cause
+    await coordination(server).compare_and_swap("ranges", 0, USUAL.encode())
+    assert joined(await joining) == USUAL
+    assert cluster_ranges.read(tmp_path).nodes_with_pods(Family.IPV4) == ("n2",)
+
+
+async def test_many_nodes_with_leftover_pods_do_not_hide_a_pod_of_this_install(server, tmp_path):
+    (_, leftover), (_, machine), _ = served_pod("10.32.0.9", EARLIER).items()
+    for name in (f"a{number}" for number in range(30)):
+        item = leftover | {"spec": {"nodeName": name}}
+        await fill(server, {f"/api/v1/namespaces/default/pods/{name}": item})
+        await fill(server, {f"{NODES}/{name}": machine | {"metadata": {"name": name}}})
+    await fill(server, served_pod("10.32.0.7"))
+
+    await agent(server, tmp_path, OLD).start((), ())
+
+    assert cluster_ranges.read(tmp_path).nodes_with_pods(Family.IPV4) == ("n2",)
+
+
 async def test_new_node_does_not_guess_the_size_of_the_range(server, tmp_path):
     objects = served_pod("10.32.0.7")
     await fill(server, objects)
@@ -259,11 +291,13 @@ async def test_node_with_pods_chooses_again_if_all_state_is_lost(server, tmp_pat
 @pytest.mark.parametrize(
     ("objects", "former"),
     [
-        (served_pod("10.244.0.7", since="2024-12-01T00:00:00Z"), ""),
+        (served_pod("10.244.0.7", EARLIER), ""),
+        (served_pod("10.244.0.7", EARLIER, "WeaveIsRemoved", EARLIER), ""),
+        (served_pod("10.244.0.7", EARLIER, WORKS, EARLIER, "Weave pod has set this"), ""),
         (served_pod("10.244.0.7", reason="FlannelIsUp"), ""),
         (served_pod("10.244.0.7"), USUAL),
     ],
-    ids=["reinstall", "other network", "migration"],
+    ids=["reinstall", "uninstall", "Weave Net", "other network", "migration"],
 )
 async def test_pods_of_a_former_network_delay_no_install(server, tmp_path, objects, former):
     await fill(server, objects)

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import WORKS
+from weave_kubernetes.survey import WORKS, condition
 from weave_kubernetes.taints import remove_taint
 from weave_runtime.network.http_client import HttpError, fetch
 from weave_runtime.observability.logs import once_per
@@ -26,7 +26,9 @@ RETRY_S = 2.0
 _TIMEOUT_S = 5.0
 _MAX_REASON_BYTES = 4096
 
-MESSAGE = "Weave pod has set this"
+_TYPE = "NetworkUnavailable"
+# Weave Net gives the same reason, so only the message shows who has reported.
+MESSAGE = "weave-net serves this node"
 
 
 class NodeStatus:
@@ -72,24 +74,35 @@ class NodeStatus:
 
     async def _report(self) -> None:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
+        former = condition(await self._api.request("GET", self._path), _TYPE)
+        is_same = (former.get("status"), former.get("reason")) == ("False", WORKS)
+        since = former.get("lastTransitionTime") if is_same else None
         await self._api.request(
             "PATCH",
             f"{self._path}/status",
-            {"status": {"conditions": [_condition(now)]}},
+            {"status": {"conditions": [_condition(now, since or now)]}},
             kind="application/strategic-merge-patch+json",
         )
         if self._startup_taint:
             await remove_taint(self._api, self._node, self._startup_taint)
 
 
-def _condition(now: str) -> Object:
+def served_since(node: Object) -> str:
+    """Returns the time since which our agents have served a Node without an uninstall. Empty if
+    the report is not ours."""
+    report = condition(node, _TYPE)
+    is_ours = (report.get("reason"), report.get("message")) == (WORKS, MESSAGE)
+    return str(report.get("lastTransitionTime") or "") if is_ours else ""
+
+
+def _condition(now: str, since: str) -> Object:
     return {
-        "type": "NetworkUnavailable",
+        "type": _TYPE,
         "status": "False",
         "reason": WORKS,
         "message": MESSAGE,
         "lastHeartbeatTime": now,
-        "lastTransitionTime": now,
+        "lastTransitionTime": since,
     }
 
 

@@ -1,7 +1,8 @@
 """Finds some running pods that got their addresses from this install.
 
 They prove that the cluster has a range and a ring, whatever the ConfigMap says. Such a pod runs on
-a Node that weave-net serves, and its sandbox is not older than the DaemonSet.
+a Node that weave-net serves. The install began with the DaemonSet, or earlier if a Node has been
+served since before it: then the DaemonSet was deleted and created again without an uninstall.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from contextlib import suppress
 from http import HTTPStatus
 from itertools import islice
 
+from weave_gossip.kubernetes.node_status import served_since
 from weave_gossip.kubernetes.ranges import old_pods
 from weave_gossip.kubernetes.ranges.choice import joined
 from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
@@ -43,15 +45,24 @@ async def read(api: ApiClient, daemon_set: str, former: Collection[Prefix], but:
             metadata = (await api.request("GET", daemon_set))["metadata"]
             installed = metadata.get("creationTimestamp", "")
     held: dict[str, list[Prefix]] = {}
+    young: dict[str, list[Prefix]] = {}
     for node, all_addresses, started in pods:
         addresses = subtract(all_addresses, former)
-        if addresses and node != but and not "" < started < installed:
+        if addresses and node != but:
             held.setdefault(node, []).extend(addresses)
-    served: list[str] = []
-    for node in islice(held, _ASKED_NODES):
-        if len(served) < _ENOUGH_NODES and is_served(await _node(api, node)):
-            served.append(node)
-    return tuple(sorted((node, address) for node in served for address in held[node]))
+            if not "" < started < installed:
+                young.setdefault(node, []).extend(addresses)
+    served: dict[str, list[Prefix]] = {}
+    # Nodes with young pods come first, because the others may have only leftovers.
+    for node in islice(young | held, _ASKED_NODES):
+        if len(served) == _ENOUGH_NODES:
+            break
+        item = await _node(api, node)
+        if "" < served_since(item) < installed:
+            served[node] = held[node]
+        elif node in young and is_served(item):
+            served[node] = young[node]
+    return tuple(sorted((node, address) for node in served for address in served[node]))
 
 
 def fit(pods: ServedPods, ranges: Collection[Prefix]) -> bool:
