@@ -186,7 +186,9 @@ async def run(config: Config, supervisor: Supervisor) -> None:
                 "range record", ranges.keep_record(partial(cluster.has_majority, views))
             )
             following = ranges.follow_settings(
-                lambda: len(cluster.nodes()), lambda: bool(views.documents("ring").items)
+                lambda: len(cluster.nodes()),
+                lambda: bool(views.documents("ring").items),
+                lambda: {peer.nickname for peer in views.peers.items.values() if peer.reachable},
             )
             supervisor.start("range settings", following)
             supervisor.start("cluster uid", cluster.identity.follow(network.leave_other_clusters))

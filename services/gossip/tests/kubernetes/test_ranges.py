@@ -285,7 +285,37 @@ async def test_node_with_pods_chooses_again_if_all_state_is_lost(server, tmp_pat
     await fill(server, served_pod("10.32.0.7"))
 
     assert joined(await agent(server, tmp_path).start((), ())) == OLD
-    assert cluster_ranges.read(tmp_path).served_pods == ()
+
+
+@pytest.mark.parametrize("has_pods", [True, False])
+async def test_node_without_state_expects_a_ring_until_it_reaches_the_nodes_with_pods(
+    server, tmp_path, monkeypatch, has_pods
+):
+    monkeypatch.setattr(former_state, "has_pods", lambda: has_pods)
+    monkeypatch.setattr(keeper, "WAITING_S", 0.01)
+    await fill(server, served_pod("10.32.0.7"))
+    lost, reached = agent(server, tmp_path, OLD), {"n1"}
+
+    async def expected_from():
+        surveys = server.requests.count(f"GET {AGENTS}")
+        await eventually(
+            lambda: (
+                server.requests.count(f"GET {AGENTS}") > surveys + 2
+                or not cluster_ranges.read(tmp_path).served_pods
+            )
+        )
+        return cluster_ranges.read(tmp_path).nodes_with_pods(Family.IPV4)
+
+    await lost.start((), ())
+    assert cluster_ranges.read(tmp_path).nodes_with_pods(Family.IPV4) == ("n2",)
+    following = asyncio.create_task(lost.follow_settings(int, bool, lambda: reached))
+    assert await expected_from() == ("n2",)
+
+    reached.add("n2")
+
+    # If all nodes have lost their state, those with pods create the ring.
+    assert await expected_from() == (() if has_pods else ("n2",))
+    await cancel_until_done(following)
 
 
 @pytest.mark.parametrize(
@@ -320,7 +350,7 @@ async def test_ipam_of_a_new_node_learns_of_running_pods(server, tmp_path, monke
     assert cluster_ranges.read(tmp_path).served_pods == (("n2", *prefixes("10.32.0.7")),)
     if not has_ring:
         await server.delete(f"{NODES}/n2")
-    following = asyncio.create_task(new.follow_settings(int, lambda: has_ring))
+    following = asyncio.create_task(new.follow_settings(int, lambda: has_ring, set))
     await eventually(lambda: not cluster_ranges.read(tmp_path).served_pods)
     await cancel_until_done(following)
 
@@ -332,7 +362,7 @@ async def test_waiting_node_of_a_large_cluster_soon_sees_that_the_pods_are_gone(
     await fill(server, served_pod("10.32.0.7"))
     new = agent(server, tmp_path, OLD)
     await new.start((), ())
-    following = asyncio.create_task(new.follow_settings(lambda: 5000, lambda: False))
+    following = asyncio.create_task(new.follow_settings(lambda: 5000, lambda: False, set))
 
     await server.delete(f"{NODES}/n2")
 

@@ -57,7 +57,7 @@ class ClusterRanges:
     reserved: tuple[Prefix, ...] = ()
     # Name and address of each such pod on this node.
     old_pods: tuple[tuple[str, Prefix], ...] = ()
-    # Node and address of some pods of this install. Only a node without pods and ring has them.
+    # Node and address of some pods of this install. Only a node without a ring has them.
     served_pods: tuple[tuple[str, Prefix], ...] = ()
 
     @property

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -114,8 +114,7 @@ class RangeKeeper:
         log.info("pods get addresses from %s", joined(self._ranges))
         is_cheap = config.preflight and nodes <= old_pods.SMALL_CLUSTER
         self._seeks_old_pods = is_new or is_cheap or bool(self._old.reserved)
-        # A node with pods must not wait for the others: all may have lost their state.
-        self._seeks_served = not (used or former_state.has_pods())
+        self._seeks_served = not used
         if is_new and not used:
             await self._await_running_pods()
         with suppress(TimeoutError):
@@ -134,11 +133,14 @@ class RangeKeeper:
         return self._told.services
 
     async def follow_settings(
-        self, count_nodes: Callable[[], int], has_ring: Callable[[], bool]
+        self,
+        count_nodes: Callable[[], int],
+        has_ring: Callable[[], bool],
+        reached: Callable[[], Collection[str]],
     ) -> None:
         """Compares the ranges with the settings of the cluster, until cancelled.
 
-        `has_ring`: whether the mesh has a ring document.
+        `has_ring`: whether the mesh has a ring document. `reached`: the nodes that it reaches.
         """
         pauses = Pauses(2 * RETRY_S, SURVEY_S + count_nodes())
         while True:
@@ -150,7 +152,7 @@ class RangeKeeper:
                     continue
             else:
                 await asyncio.sleep(SURVEY_S + count_nodes())
-            self._seeks_served &= not has_ring()
+            self._seeks_served &= not (has_ring() or self._have_all_lost_state(reached()))
             await self._survey()
 
     async def keep_record(self, has_majority: Callable[[], bool] = lambda: False) -> None:
@@ -175,6 +177,12 @@ class RangeKeeper:
         self._api.close()
         if removal.is_marked(self._config.run_dir):
             cluster_ranges.path(self._config.run_dir).unlink(missing_ok=True)
+
+    def _have_all_lost_state(self, reached: Collection[str]) -> bool:
+        """Returns whether this node has pods, and reaches the awaited nodes although the mesh has
+        no ring. If it still waited then, the nodes with pods would wait for each other."""
+        awaited = {node for node, _ in self._served}
+        return bool(awaited) and awaited.issubset(reached) and former_state.has_pods()
 
     async def _check_record(self, entry: Entry | None, has_majority: Callable[[], bool]) -> None:
         warning = ""
@@ -224,7 +232,8 @@ class RangeKeeper:
         pauses = Pauses(RETRY_S)
         while True:
             try:
-                pods = await self._read_served()
+                # The API server may still list pods that have ended with a former machine.
+                pods = await self._read_served(with_own=former_state.has_pods())
                 if entry := await self._coordination.get(KEY):
                     ranges = _recorded(entry)
                     is_right = served_pods.fit(pods, ranges)
@@ -291,10 +300,9 @@ class RangeKeeper:
                 log.warning("waiting for the addresses of running pods: %s", error)
                 await asyncio.sleep(pauses.next_s())
 
-    async def _read_served(self) -> served_pods.ServedPods:
+    async def _read_served(self, *, with_own: bool = False) -> served_pods.ServedPods:
         daemon_set = "/apis/apps/v1/namespaces/{}/daemonsets/{}".format(*self._agents)
-        # The API server may still list pods that have ended with a former machine.
-        but = "" if former_state.has_pods() else self._config.kube_node
+        but = "" if with_own else self._config.kube_node
         return await served_pods.read(self._api, daemon_set, self._config.migration_from, but)
 
     async def _read_running_pods(self) -> None:
