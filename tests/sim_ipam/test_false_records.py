@@ -8,7 +8,7 @@ from tests.tiers import all_at_night
 from weave_ipam.core.values.documents import Fence
 from weave_ipam.core.values.options import Agreed
 from weave_model.errors import NotReady
-from weave_model.prefix import Family
+from weave_model.prefix import Family, Prefix
 from weave_model.ring import FIRST, Epoch, Genesis
 
 pytestmark = pytest.mark.sim
@@ -269,3 +269,164 @@ def test_node_of_a_former_installation_allocates_only_from_the_new_ring():
     assert len(world.peers[1].containers) == 10
     assert twins(world) == set()
     assert unrouted(world) == set()
+
+
+def reinstalled(former, present, *, has_rebooted=True):
+    """The nodes `former` have missed an uninstall, and `present` run the pods of a new install.
+
+    Returns the world, and the first rings of the former install. Its nodes are still away.
+    """
+    world = World(["10.0.0.0/26", "fd00::/122"])
+    world.mesh.has_nodes = True
+    for number in former:
+        world.add(number, Agreed())
+    for number in former:
+        fill(world, number, 1, "old")
+    rings = dict(world.coordination.geneses)
+    for number in former:
+        if has_rebooted:
+            dead(world, number)
+        else:
+            stop_agent(world, number)
+            world.peers[number].containers.clear()
+    world.coordination.lose_records()
+    for number in present:
+        world.add(number, Agreed())
+    for number in present:
+        fill(world, number, 3)
+    return world, rings
+
+
+def spoil_ring(world, fault, former_rings):
+    if fault == "lost":
+        world.coordination.geneses = {}
+    elif fault == "false":
+        falsify_ring(world, [9])
+    elif fault == "former":
+        world.coordination.geneses = dict(former_rings)
+    world.coordination.changed()
+
+
+def comes_back(world, number, *, has_rebooted):
+    (world.start_node if has_rebooted else world.start_services)(number)
+
+
+@pytest.mark.parametrize("has_rebooted", [True, False])
+@pytest.mark.parametrize("fault", ["lost", "false", "former"])
+def test_node_of_a_former_installation_takes_no_route_away_if_the_record_is_wrong(
+    fault, has_rebooted
+):
+    world, rings = reinstalled([1, 2, 3], [4, 5], has_rebooted=has_rebooted)
+    # Its seeds outnumber those of the present ring.
+    world.discard(2)
+    world.discard(3)
+
+    spoil_ring(world, fault, rings)
+    comes_back(world, 1, has_rebooted=has_rebooted)
+    routes_stay(world, 2)
+    fill(world, 1, 10)
+    routes_stay_through_restarts(world)
+
+    assert twins(world) == set()
+    world.coordination.lose_records()
+    routes_stay(world, 90)
+    before = len(world.peers[1].containers)
+    fill(world, 1, 3, "q")
+    assert len(world.peers[1].containers) == before + 3
+    assert unrouted(world) == twins(world) == set()
+
+
+def test_lost_record_is_repaired_although_a_node_of_a_former_installation_boots():
+    world, rings = reinstalled([1], [2])
+
+    spoil_ring(world, "lost", rings)
+    world.start_node(1)
+    routes_stay(world, 60)
+
+    fill(world, 1, 3)
+    assert len(world.peers[1].containers) == 3
+    assert unrouted(world) == twins(world) == set()
+
+
+def test_booted_nodes_of_a_former_installation_join_a_smaller_cluster():
+    world, _ = reinstalled([1, 2, 3], [4])
+
+    for number in (1, 2, 3):
+        world.start_node(number)
+    routes_stay(world, 10)
+
+    fill(world, 1, 3)
+    assert len(world.peers[1].containers) == 3
+    assert unrouted(world) == twins(world) == set()
+
+
+@pytest.mark.parametrize("fault", ["none", "former"])
+def test_two_rings_with_as_many_peers_keep_their_routes_and_allocate_nothing(fault):
+    world, rings = reinstalled([1], [2], has_rebooted=False)
+
+    spoil_ring(world, fault, rings)
+    world.start_services(1)
+    routes_stay_through_restarts(world)
+
+    for number in (1, 2):
+        call = world.allocate(number, f"new-{number}")
+        world.run(5.0)
+        assert "switch off the nodes" in why(world, number, call)
+    dead(world, 1)
+    world.coordination.lose_records()
+    routes_stay(world, 60)
+    world.start_node(1)
+    fill(world, 1, 3)
+    assert len(world.peers[1].containers) == 3
+    assert unrouted(world) == twins(world) == set()
+
+
+@pytest.mark.parametrize("fault", ["lost", "false"])
+def test_ring_of_a_node_that_lost_its_state_takes_no_route_from_the_others(fault):
+    """Without Kubernetes, such a node does not know that pods run on other nodes."""
+    world = running(3)
+    others = {
+        str(address)
+        for number in (1, 2)
+        for in_use in world.peers[number].containers.values()
+        for address in in_use.addresses
+    }
+    world.lose_files(3)
+    world.partition([3])
+    for number in (1, 2):
+        world.coordination.cut(peer_name(number))
+    spoil_ring(world, fault, {})
+    world.start_services(3)
+    world.run(120.0)
+
+    for number in (1, 2):
+        world.coordination.join(peer_name(number))
+    world.heal()
+    world.run(60.0)
+
+    for address in map(Prefix.parse, others):
+        assert next_hops(world.peers[1], address) == next_hops(world.peers[2], address)
+        assert next_hops(world.peers[1], address) in ([peer_name(1)], [peer_name(2)])
+    world.coordination.lose_records()
+    world.run(120.0)
+    assert unrouted(world) == twins(world) == set()
+
+
+def outnumbered():
+    world, rings = reinstalled([1, 2], [3])
+    spoil_ring(world, "former", rings)
+    for number in (1, 2):
+        world.start_node(number)
+    world.run(30.0)
+    return world
+
+
+@pytest.mark.xfail(strict=True, reason="the record and most peers name the former ring")
+def test_pods_keep_their_routes_if_most_nodes_are_of_a_former_installation():
+    assert unrouted(outnumbered()) == set()
+
+
+def test_status_names_the_pods_that_a_former_ring_has_cut_off():
+    world = outnumbered()
+
+    assert unrouted(world) <= set(conflicts(world, 3))

@@ -59,6 +59,7 @@ def assemble(
         initial.remember(fit.geneses.get(first))
         own = fit.documents.get(family)
         if own is not None:
+            initial.is_in_use = not options.has_rebooted
             # If this peer left the cluster before, its document says that its own life is over.
             lives.learn(own.ended)
         ring = Ring(family_options.universe, own, initial, peers, lives, effects)

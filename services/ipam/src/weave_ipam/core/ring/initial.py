@@ -1,13 +1,19 @@
 """How one family gets its first ring: by an election, from a given list, from other peers, or from
 Coordination.
+
+Each node can write the record in Coordination, and a node may bring the ring of a former
+installation. So a peer whose pods may depend on its ring leaves it only if the record and most
+reachable peers name another one. While the two disagree, routes stay and no address is allocated.
 """
 
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Collection
 from dataclasses import replace
 
+from weave_ipam.core.ring.genesis import standing
 from weave_ipam.core.ring.limits import incompatible
 from weave_ipam.core.ring.paxos import Election
 from weave_ipam.core.values.documents import TOPIC_PAXOS, AcceptorState, family_key
@@ -58,6 +64,12 @@ class Initial:
         # Some nodes on which pods of this installation run. Then a ring exists, and only documents
         # can tell it. A wrong one from Coordination, or a new one, would replace it.
         self.expected_from: tuple[str, ...] = ()
+        # Whether pods may depend on the ring of this peer. After a boot none does, until
+        # Coordination has confirmed that ring.
+        self.is_in_use = True
+        # Whether another ring has as many reachable peers, or is the one in Coordination.
+        self.is_contested = False
+        self._is_outnumbered = False
         self._universe = universe
         self._me = me
         self._rng = rng
@@ -76,9 +88,34 @@ class Initial:
             if acceptor.promised is not None:
                 self._publish()
 
+    def choose(
+        self, named: Collection[Genesis], own: Genesis | None, users: Counter[Genesis]
+    ) -> Genesis | None:
+        """Returns the first ring that counts, and sets `is_contested`. None: none is known.
+
+        Documents have `named` these rings, and that of this peer names `own`. If there are several,
+        `users` counts the reachable peers of each, including this one.
+        """
+        if not self.is_recorded:
+            return standing(named) or self.hint
+        pinned = self.pinned(named)
+        if own is None or own not in named:
+            most = max(users.values(), default=0)
+            chosen = pinned or standing(g for g in named if users[g] == most) or self.hint
+        elif pinned is not None and (not self.is_in_use or users[pinned] > users[own]):
+            chosen = pinned
+        else:
+            chosen = own
+        self.is_in_use |= own is not None and own == pinned
+        ours = users[chosen] if chosen is not None else 0
+        rival = max((count for each, count in users.items() if each != chosen), default=0)
+        self._is_outnumbered = rival > ours
+        self.is_contested = pinned not in (None, chosen) or rival >= max(ours, 1)
+        return chosen
+
     def pinned(self, named: Collection[Genesis]) -> Genesis | None:
-        """Returns the first ring in Coordination, which wins over the others that documents have
-        `named`. None: there is none, or it is doubtful."""
+        """Returns the first ring in Coordination. None: there is none, or documents have `named`
+        only others."""
         return None if self.is_doubtful(named) else self._agreed
 
     def is_doubtful(self, named: Collection[Genesis]) -> bool:
@@ -212,6 +249,13 @@ class Initial:
         elif known is None:
             proposed = Genesis(tuple(sorted({self._me, *reachable})[:PROPOSED_SEEDS]))
             self._proposed = proposed
+        elif not self.is_in_use and self._looks < (PATIENT_LOOKS if self.is_contested else LOOKS):
+            # This peer may have missed an uninstall, so the others get time to write their ring.
+            proposed = None
+            self._looks += 1
+            self._ask_at = now + LOOK_AGAIN_S
+        if self._is_outnumbered:
+            proposed = None
         self._effects.append(ProposeGenesis(self._universe.family, proposed))
 
     def _vote(

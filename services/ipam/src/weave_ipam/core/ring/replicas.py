@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection
 
 from weave_ipam.core.ring import widening
@@ -172,6 +173,18 @@ class Replicas:
             named = {d.genesis for d in self.documents.values() if d.first_range == first}
             self._geneses = named, self.changes
         return self._geneses[0]
+
+    def users(self, reachable: Collection[PeerName]) -> Counter[Genesis]:
+        """Returns how many of the `reachable` peers and this one name each first ring. Empty if the
+        documents do not name several."""
+        named = self.geneses()
+        if len(named) <= 1:
+            return Counter()
+        return Counter(
+            document.genesis
+            for writer, document in self.documents.items()
+            if (writer == self._me or writer in reachable) and document.genesis in named
+        )
 
     def rejected(self, genesis: Genesis | None) -> dict[PeerName, str]:
         """Returns the reason for each document that does not belong to the ring with this

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from weave_ipam.core.ring.changes import Offer, Standing, held, offers, renewed
-from weave_ipam.core.ring.genesis import differing, standing
+from weave_ipam.core.ring.genesis import differing
 from weave_ipam.core.ring.initial import Initial
 from weave_ipam.core.ring.limits import document_fault
 from weave_ipam.core.ring.lives import Lives
@@ -75,8 +75,9 @@ class Ring:
 
     @property
     def is_doubtful(self) -> bool:
-        """Whether Coordination contradicts `view`. Routes stay, but no address is allocated."""
-        return self.initial.is_doubtful(self.replicas.geneses())
+        """Whether Coordination or other peers contradict `view`. Routes stay, but no address is
+        allocated."""
+        return self.initial.is_contested or self.initial.is_doubtful(self.replicas.geneses())
 
     @property
     def is_expected(self) -> bool:
@@ -124,10 +125,16 @@ class Ring:
     def contradiction(self) -> str:
         """Returns a text if the configured seeds differ from the seeds of the current ring. Empty
         if they are equal. The same for a doubtful first ring in Coordination."""
+        key = f"ipam/genesis/{int(self.universe.family)}"
+        if self.initial.is_contested:
+            return (
+                "the peers use different first rings: switch off the nodes that have missed an"
+                f" uninstall or lost their state, delete the key {key}, and then start them again"
+            )
         if self.is_doubtful:
             return (
                 "Coordination has a first ring that no known peer uses: if all peers are connected,"
-                f" delete the key ipam/genesis/{int(self.universe.family)}"
+                f" delete the key {key}"
             )
         given = self.initial.contradicts(self.view.genesis) if self.view is not None else None
         return differing(self.view.genesis, given) if self.view and given else ""
@@ -250,7 +257,8 @@ class Ring:
     def _update_view(self) -> None:
         """Computes the view again if anything has changed on which it depends."""
         named = self.replicas.geneses()
-        genesis = self.initial.pinned(named) or standing(named) or self.initial.hint
+        own = self.own.genesis if self.own is not None else None
+        genesis = self.initial.choose(named, own, self.replicas.users(self._peers.reachable))
         if self.is_expected:
             genesis = None
         basis = genesis, self.replicas.changes, self._lives.changes
