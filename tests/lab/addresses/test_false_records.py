@@ -214,6 +214,43 @@ def test_new_node_waits_for_the_range_if_the_configmap_is_lost_while_all_agents_
     wait_until(lambda: not traffic.unreachable_pairs(pods))
 
 
+def test_node_without_state_that_reaches_no_peer_takes_no_false_first_ring(growing):
+    one, lost, _ = growing.nodes()
+    pods = [one.pod("a"), lost.pod("a")]
+    growing.cut(one.name, lost.name)
+    _lose_state(lost)
+    spoil(growing, "ipam/genesis/ false")
+
+    lost.start()
+    wait_until(lambda: "pods run on n1" in status(lost))
+    growing.heal(one.name, lost.name)
+
+    wait_until(lambda: "delete the key" in status(lost))
+    wait_until(lambda: not traffic.unreachable_pairs(pods))
+
+
+@pytest.mark.nightly
+def test_nodes_with_pods_create_a_ring_if_all_state_is_lost(growing):
+    former = growing.nodes()[:2]
+    pods = [node.pod("a") for node in former]
+    for node in former:
+        _lose_state(node)
+    Cluster(growing).request("DELETE", PATH, {})
+
+    for node in former:
+        node.launch()
+    for node in former:
+        node.wait_ready(180)
+
+    pods += [node.add_pod("b") for node in former]
+    wait_until(lambda: not traffic.unreachable_pairs(pods))
+
+
+def _lose_state(node):
+    node.kill()
+    node.exec(["sh", "-c", "rm -rf /var/lib/weave/*/*"])
+
+
 def _delete_and_recover(lab):
     if read(lab):
         Cluster(lab).request("DELETE", PATH, {})
