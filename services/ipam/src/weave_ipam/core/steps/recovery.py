@@ -126,7 +126,7 @@ class Recovery:
         parts.lives.learn([Ended(parts.peers.me, epoch)])
         text = (
             "This peer has lost its state: it keeps the addresses of its pods, and gets its free"
-            " ones back when all peers have acknowledged"
+            " ones back when no other peer may hold them"
         )
         self._effects.append(Note(Severity.WARNING, text))
 
