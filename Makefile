@@ -16,7 +16,7 @@ PYTEST := $(BIN)/python -m pytest
 # Stored byte code halves the time that each worker needs to collect the tests.
 TIER = PYTHONDONTWRITEBYTECODE= $(PYTEST) -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --tier
 # COMPILED=1: the simulations with compiled cores, the same results in less time. The first run compiles for a few minutes.
-compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && ../../../$(BIN)/python
+compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compile-cores $(1) && cd build/compiled/$(1) && $(abspath $(BIN))/python
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.

@@ -6,11 +6,17 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from tests.sim_ipam.chaos import SET_CLOCKS, Chaos
+from tests.sim_ipam.chaos import SET_CLOCKS, SILENT, Chaos
 from tests.sim_ipam.clusters import cluster, dead, twins
 from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.test_election import trial
+from tests.sim_ipam.test_holdings import (
+    claims_are_not_recorded,
+    documents_are_complete,
+    donors_are_not_checked,
+    grants_need_no_record,
+)
 from tests.sim_ipam.world import World
 from weave_ipam.core.leaving import Leaving
 from weave_ipam.core.pool.space import Space
@@ -50,7 +56,7 @@ def nothing_is_adopted(patch: pytest.MonkeyPatch) -> None:
 
 def claims_wait_for_no_peer(patch: pytest.MonkeyPatch) -> None:
     """A claimant takes space at once, without acknowledgements."""
-    patch.setattr(Claimant, "missing", lambda self: [])
+    patch.setattr(Claimant, "_awaited", lambda self, current, registered: {})
 
 
 def rivals_both_claim(patch: pytest.MonkeyPatch) -> None:
@@ -148,6 +154,10 @@ def election_of_three(seed: int) -> None:
         (containers_keep_lost_addresses, chaos, SET_CLOCKS),
         (lost_state_ends_no_life, chaos, SET_CLOCKS + 33),
         (leave_never_ends, chaos, SET_CLOCKS),
+        (documents_are_complete, chaos, SILENT),
+        (grants_need_no_record, chaos, SILENT),
+        (donors_are_not_checked, chaos, SILENT),
+        (claims_are_not_recorded, chaos, SILENT),
         (any_voter_is_a_quorum, election_of_three, 1),
     ],
 )

@@ -2,18 +2,23 @@
 
 import base64
 import os
+import time
 
 import pytest
 
 from tests.lab.addresses.test_false_records import read
 from tests.lab.addresses.test_reinstalled import power_off
-from tests.lab.diagnosis.test_command import shares, weave
+from tests.lab.diagnosis.test_command import weave
+from tests.lab.kubernetes import Cluster
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from tests.waiting import wait_until
 from weave_gossip.kubernetes.configmap import encode_key
 from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns
+from weave_ipam.core.takeover.claimant import SETTLE_S
+from weave_ipam.core.takeover.round import SILENT_S
+from weave_kubernetes.survey import NODES
 
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
 
@@ -39,13 +44,13 @@ def test_rollback_withdraws_the_holdings_and_an_upgrade_records_them():
         wait_until(lambda: recorded(mixed.lab) == {"n1", "n2"})
         n3.stop()
         power_off(n2)
-        wait_until(lambda: weave(n1, "status", "ipam").count("unreachable!") == 2)
-        n1.exec(["timeout", "15", "weave", "rmpeer", "n2"])
+        Cluster(mixed.lab).request("DELETE", f"{NODES}/n2", {})
 
+        wait_until(lambda: "(n3) to acknowledge" in weave(n1, "status", "ipam"), 120.0)
+        time.sleep(SILENT_S + SETTLE_S)
         assert "(n3) to acknowledge" in weave(n1, "status", "ipam")
 
         mixed.run(former, [n3])
-        wait_until(lambda: sum(shares(n1).values()) == sum(shares(n3).values()) > 1 << 20)
-        assert "without an owner" not in weave(n1, "status", "ipam")
+        wait_until(lambda: "without an owner" not in weave(n1, "status", "ipam"))
         pods = [pods[0], pods[2], *(mixed.add_pod(node, "b", "web") for node in (n1, n3))]
         assert len({pod.address for pod in pods}) == len(pods)

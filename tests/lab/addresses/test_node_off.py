@@ -40,6 +40,7 @@ def test_new_node_gets_the_addresses_of_deleted_ones_and_the_absent_node_returns
         pods = [n4.add_pod(f"p{number}") for number in range(PODS)]
 
         n3.start()
+        n3.wait_ready()
         pods += [n3.add_pod(f"back{number}") for number in range(PODS)]
 
         assert len({pod.address for pod in pods}) == len(pods)
