@@ -13,7 +13,7 @@ import pytest
 from weave_gossip.core.status import Connection, ConnectionState, PeerView
 from weave_gossip.kubernetes import events, node_status
 from weave_gossip.kubernetes.events import Observer
-from weave_gossip.kubernetes.node_status import NodeStatus, why_not_ready
+from weave_gossip.kubernetes.node_status import MESSAGE, NodeStatus, why_not_ready
 from weave_gossip.node_facts import NodeFacts
 from weave_gossip.views import Views
 from weave_kubernetes.answers import Object
@@ -93,14 +93,18 @@ async def test_node_status_reports_again_for_a_node_that_was_registered_again(
 
 
 @pytest.mark.parametrize(
-    ("status", "reason", "is_kept"),
-    [("False", "WeaveIsUp", True), ("False", "WeaveIsRemoved", False), ("True", "NoRoute", False)],
+    ("reason", "message", "is_kept"),
+    [
+        ("WeaveIsUp", MESSAGE, True),
+        ("WeaveIsUp", "Weave pod has set this", False),
+        ("WeaveIsRemoved", MESSAGE, False),
+    ],
 )
 async def test_node_status_keeps_the_time_since_which_the_node_is_served(
-    server: FakeApiServer, status: str, reason: str, is_kept: bool
+    server: FakeApiServer, reason: str, message: str, is_kept: bool
 ) -> None:
     item, since = node("a", "127.0.0.1"), "2024-12-01T00:00:00Z"
-    report = {"status": status, "reason": reason, "lastTransitionTime": since}
+    report = {"status": "False", "reason": reason, "message": message, "lastTransitionTime": since}
     item["status"]["conditions"] = [{"type": "NetworkUnavailable", **report}]
     await server.put(NODE, item)
 
@@ -108,7 +112,7 @@ async def test_node_status_keeps_the_time_since_which_the_node_is_served(
         HttpServer("127.0.0.1:0", ready=lambda: "") as http,
         reporting(server, lambda: "uid-a", http.port),
     ):
-        await eventually(lambda: "message" in conditions(server)[0])
+        await eventually(lambda: "lastHeartbeatTime" in conditions(server)[0])
 
     assert (conditions(server)[0]["lastTransitionTime"] == since) == is_kept
 

@@ -74,9 +74,7 @@ class NodeStatus:
 
     async def _report(self) -> None:
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
-        former = condition(await self._api.request("GET", self._path), _TYPE)
-        is_same = (former.get("status"), former.get("reason")) == ("False", WORKS)
-        since = former.get("lastTransitionTime") if is_same else None
+        since = served_since(await self._api.request("GET", self._path))
         await self._api.request(
             "PATCH",
             f"{self._path}/status",
