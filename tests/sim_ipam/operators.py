@@ -81,6 +81,8 @@ class Operators:
         self._world.run(2.0)
         self._remove(donor)
         self._world.run(rng.choice((1.0, 5.0)))
+        self._callers.rush()
+        self._world.run(0.5)
         self._world.coordination.join(peer_name(receiver))
         self._callers.rush()
 

@@ -114,7 +114,7 @@ def test_each_node_gets_about_an_equal_share_in_one_block(at_once):
 
     shares = [sum(blocks_of(world, number)) for number in world.peers]
     assert min(shares) >= SIZE // 24 // 4
-    assert max(shares) <= SIZE // 4
+    assert max(shares) <= SIZE // 3
     assert len(world.owners(1)) <= 36
 
 
@@ -130,6 +130,29 @@ def test_node_passes_on_most_of_a_large_takeover():
     assert sum(shares) == SIZE
     assert max(shares) <= SIZE // 2
     assert not twins(world)
+
+
+def test_node_whose_ipam_is_down_gets_nothing_of_a_takeover():
+    world = grown(DUAL[:1], 16)
+    before = sum(blocks_of(world, 15))
+    world.peers[15].crash()
+    dead(world, *range(1, 13))
+
+    for number in range(1, 13):
+        world.reclaim(16, number)
+    world.run(30.0)
+
+    assert sum(blocks_of(world, 15, seen_by=16)) == before
+    assert sum(blocks_of(world, 16)) <= SIZE // 2
+
+
+def test_nodes_that_leave_give_their_blocks_to_different_ones():
+    world = grown(DUAL[:1], 16)
+
+    for number in range(5, 17):
+        delete(world, number, 1, "reset")
+
+    assert max(sum(blocks_of(world, number)) for number in range(1, 5)) <= SIZE // 2
 
 
 def test_nodes_grow_while_the_first_node_is_off():

@@ -16,11 +16,13 @@ from tests.sim_ipam.clusters import (
     why,
 )
 from tests.sim_ipam.coordination_client import CoordinationClient
+from tests.sim_ipam.test_lost_state import troubles
 from tests.sim_ipam.world import address_of, peer_name
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.recorder import MAX_PREFIXES, Recorder
-from weave_ipam.core.values.options import Observer
+from weave_ipam.core.values.documents import Registration
+from weave_ipam.core.values.options import FamilyOptions, Observer
 from weave_ipam.core.values.results import Reclaimed
 from weave_model.prefix import Family, Prefix, subtract
 
@@ -51,6 +53,13 @@ def documents_are_complete(patch):
 
 def donors_are_not_checked(patch):
     """A peer lists the grant of a donor that was removed before the record."""
+    recorded = Recorder.recorded
+
+    def unchecked(self, registered, fences, now, *, is_local):
+        donors = {o.donor: Registration(o.donor, o.epoch) for o in self._running.offers}
+        recorded(self, {**registered, **donors}, (), now, is_local=is_local)
+
+    patch.setattr(Recorder, "recorded", unchecked)
     patch.setattr(Recorder, "_is_trusted", lambda self, offer: True)
 
 
@@ -251,9 +260,71 @@ def test_node_without_coordination_uses_its_blocks_and_takes_only_one_grant():
 
     assert len(world.peers[1].containers) == 3
     assert sum(len(grants_of(world, donor, 1)) for donor in (2, 3, 4)) == 1
+    assert "Coordination to record a granted block" in troubles(world, 1)
+    assert "Coordination to record" in why(world, 1, world.allocate(1, "late"))
     world.coordination.join(peer_name(1))
     world.run(10.0)
-    assert len(world.peers[1].containers) == 5
+    assert len(world.peers[1].containers) == 6
+    assert not troubles(world, 1)
+
+
+def test_unregistered_donor_costs_few_writes_and_is_named():
+    world = sixteen(1, 2)
+    world.coordination.cut(peer_name(2))
+    world.coordination.returns[peer_name(2)] = 3
+
+    fill(world, 1, 10)
+    world.run(100.0)
+
+    assert world.coordination.records[peer_name(1)] <= 5
+    assert f"{peer_name(2)}(node-2) to be reachable and registered" in troubles(world, 1)
+    world.coordination.join(peer_name(2))
+    world.run(30.0)
+    assert len(world.peers[1].containers) == 10
+
+
+def test_host_with_a_local_coordination_lists_grants_of_a_donor_that_it_lacks(monkeypatch):
+    def local(self, found, fences):
+        own = [each for each in found if each.peer == self._name]
+        self._tell(lambda inputs, now: inputs.holdings_recorded(own, [], now, is_local=True))
+
+    monkeypatch.setattr(CoordinationClient, "_recorded", local)
+    world = sixteen(1, 2)
+
+    fill(world, 1, 10)
+
+    assert len(world.peers[1].containers) == 10
+
+
+def test_peer_that_restarts_with_a_claim_still_has_holdings():
+    world = sixteen(1, 2, 3, 4)
+    dead(world, 4)
+    world.reclaim(SILENT, 4)
+    world.run(1.0)
+    world.peers[SILENT].crash()
+    world.peers[SILENT].start()
+    world.run(0.0)
+    dead(world, SILENT, DONOR)
+
+    call = world.reclaim(CLAIMANT, DONOR)
+    world.run(10.0)
+
+    assert call.outcome == Reclaimed(peer_name(DONOR), 4)
+
+
+def test_widening_beside_a_silent_peer_blocks_only_the_added_space():
+    world = sixteen(CLAIMANT, DONOR, SILENT)
+    dead(world, DONOR, SILENT)
+    claimant, wide = world.peers[CLAIMANT], Prefix.parse("10.0.0.0/26")
+    claimant.crash()
+    claimant.options = replace(claimant.options, families=(FamilyOptions(wide, wide),))
+    claimant.start()
+    world.run(10.0)
+
+    world.reclaim(CLAIMANT, DONOR)
+    world.run(10.0)
+
+    assert world.owners(CLAIMANT) == {"10.0.0.0/29": 1, "10.0.0.8/30": 1, "10.0.0.12/30": SILENT}
 
 
 def test_peer_gets_blocks_again_after_a_later_life_was_registered_in_its_name():

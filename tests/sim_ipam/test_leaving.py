@@ -50,23 +50,23 @@ def test_leaving_peer_learns_that_its_receiver_died(remedy: str) -> None:
 
     left = world.leave(3)
     world.run(0.01)
-    world.kill_node(1)
+    world.kill_node(2)
     world.run(20.0)
 
     assert isinstance(left.outcome, NotReady)
-    assert str(left.outcome).startswith(f"{peer_name(1)}(node-1) got the addresses")
+    assert str(left.outcome).startswith(f"{peer_name(2)}(node-2) got the addresses")
 
     if remedy == "restart":
-        world.start_node(1)
+        world.start_node(2)
     else:
-        reclaimed = world.reclaim(2, 1)
+        reclaimed = world.reclaim(1, 2)
         world.settle(lambda: reclaimed.is_answered)
         assert isinstance(reclaimed.outcome, Reclaimed)
     world.run(20.0)
     again = world.leave(3)
     world.run(20.0)
     assert isinstance(again.outcome, Left)
-    assert set(world.owners(2).values()) == ({1, 2} if remedy == "restart" else {2})
+    assert set(world.owners(1).values()) == ({1, 2} if remedy == "restart" else {1})
 
 
 def test_leaving_peer_requests_no_address_back() -> None:

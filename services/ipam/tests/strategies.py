@@ -53,7 +53,7 @@ blocks = st.builds(Block, prefixes(), UINT64)
 grants = st.builds(Grant, prefixes(), UINT64, peer_names, epochs, UINT64.filter(bool))
 ended = st.lists(st.builds(Ended, peer_names, epochs)).map(tuple)
 some_prefixes = st.lists(prefixes(), max_size=3).map(tuple)
-holdings = st.none() | st.builds(Holdings, UINT64, some_prefixes, some_prefixes)
+holdings = st.none() | st.builds(Holdings, UINT64, some_prefixes, some_prefixes, UINT64)
 registrations = st.lists(
     st.builds(Registration, peer_names, recorded_epochs, st.text(max_size=50), holdings)
 ).map(tuple)

@@ -238,7 +238,7 @@ async def test_a_return_is_read_with_the_fence_and_by_claimants() -> None:
 
     read = await told(coordinated, ReadFence(CLAIMANT))
     assert read == Fence(CLAIMANT, Epoch(3), gone(1), is_back=True)
-    record = RecordHoldings(living(1), donors=(CLAIMANT,))
+    record = RecordHoldings(living(1), donors=(CLAIMANT,), has_claim=True)
     found, fences = await told(coordinated, record)
     assert found == [Registration(CLAIMANT, Epoch(3)), living(1)]
     assert fences == [read._replace(is_back=False)]

@@ -32,8 +32,12 @@ async def recorded(keys, own):
     async def change(key, function):
         keys[key] = function(keys.get(key, b""))
 
-    found, _ = await record(RecordHoldings(own), read, change)
-    return {each.peer: each for each in found}
+    found, _ = await record(RecordHoldings(own, has_claim=True), read, change)
+    return {each.peer: unmarked(each) for each in found}
+
+
+def unmarked(life):
+    return life._replace(holdings=life.holdings and life.holdings._replace(marker=0))
 
 
 @pytest.mark.parametrize("write", [fence_book.register, lambda *given: fence_book.fill(*given)[0]])
@@ -60,8 +64,24 @@ async def test_holdings_without_room_move_to_the_overflow_and_stay_there():
     keys[fence_book.RETURNS] = encode_returns([OWN])
     assert (await recorded(keys, holding(3)))[OWN.peer] == holding(3)
 
-    assert decode_returns(keys[OVERFLOW]) == (holding(3),)
+    assert list(map(unmarked, decode_returns(keys[OVERFLOW]))) == [holding(3)]
     assert decode_returns(keys[fence_book.RETURNS]) == (OWN,)
+
+
+async def test_start_of_a_peer_that_records_none_voids_the_holdings_in_the_overflow():
+    keys = {fence_book.RETURNS: filled_to(63 << 10)}
+    await recorded(keys, holding(1, 32))
+    other = LIVES[1]._replace(holdings=Holdings(5))
+    keys[fence_book.RETURNS] = fence_book.fill(keys[fence_book.RETURNS], [LIVES[2]])[0]
+    assert (await recorded(keys, other))[OWN.peer] == holding(1, 32)
+
+    lives = decode_returns(keys[fence_book.RETURNS])
+    keys[fence_book.RETURNS] = encode_returns(each._replace(holdings=None) for each in lives)
+
+    assert (await recorded(keys, LIVES[3]._replace(holdings=holding(2, 32).holdings)))[
+        OWN.peer
+    ] == OWN
+    assert (await recorded(keys, holding(3)))[OWN.peer] == holding(3)
 
 
 async def test_full_keys_lose_the_former_holdings_and_no_registration():

@@ -149,7 +149,8 @@ class Peer:
 
     async def record(self, epoch):
         """Returns all registrations."""
-        return await self.ask(RecordHoldings(Registration(self.name, epoch, "", Holdings(1))))
+        own = Registration(self.name, epoch, "", Holdings(1))
+        return await self.ask(RecordHoldings(own, has_claim=True))
 
 
 @pytest.mark.parametrize("count", [4, nightly(10), nightly(30), nightly(100), nightly(200)])

@@ -651,10 +651,13 @@ class Holdings(_message.Message):
     STAMP_FIELD_NUMBER: _builtins.int
     BLOCKS_FIELD_NUMBER: _builtins.int
     USED_FIELD_NUMBER: _builtins.int
+    MARKER_FIELD_NUMBER: _builtins.int
     stamp: _builtins.int
     """A random number, new with each record. A ring document with this stamp is complete: the peer
     holds nothing that the document lacks.
     """
+    marker: _builtins.int
+    """Only in the keys "ipam/returns/N": these holdings count while "ipam/returns" has this marker."""
     @_builtins.property
     def blocks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Prefix]:
         """Its blocks, open grants and claims, and the grants that it is about to list. If these are many,
@@ -671,10 +674,11 @@ class Holdings(_message.Message):
         stamp: _builtins.int = ...,
         blocks: _abc.Iterable[Global___Prefix] | None = ...,
         used: _abc.Iterable[Global___Prefix] | None = ...,
+        marker: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "stamp", b"stamp", "used", b"used"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "marker", b"marker", "stamp", b"stamp", "used", b"used"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -689,16 +693,22 @@ class Returns(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     LIVES_FIELD_NUMBER: _builtins.int
+    MARKER_FIELD_NUMBER: _builtins.int
+    marker: _builtins.int
+    """A random number. A peer that records no holdings drops it when it starts, and so voids those of
+    all keys.
+    """
     @_builtins.property
     def lives(self) -> _containers.RepeatedCompositeFieldContainer[Global___Registration]: ...
     def __init__(
         self,
         *,
         lives: _abc.Iterable[Global___Registration] | None = ...,
+        marker: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lives", b"lives"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lives", b"lives", "marker", b"marker"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,9 +39,9 @@ def decode_genesis(payload: bytes) -> Genesis:
     return genesis_from_proto(message)
 
 
-def encode_returns(lives: Iterable[Registration]) -> bytes:
+def encode_returns(lives: Iterable[Registration], marker: int = 0) -> bytes:
     """Encodes the value of the key `ipam/returns` of Coordination."""
-    message = ring_pb2.Returns(lives=map(_registration_to, lives))
+    message = ring_pb2.Returns(lives=map(_registration_to, lives), marker=marker)
     return message.SerializeToString(deterministic=True)
 
 
@@ -52,10 +52,18 @@ def decode_returns(payload: bytes) -> tuple[Registration, ...]:
     return tuple(map(_registration_from, message.lives))
 
 
+def marker_of(payload: bytes) -> int:
+    """Returns the marker in the value of the key `ipam/returns`, or 0. Raises ValueError."""
+    message = ring_pb2.Returns()
+    parse(message, payload)
+    return message.marker
+
+
 def _registration_to(life: Registration) -> ring_pb2.Registration:
     message = ring_pb2.Registration(peer=life.peer, epoch=life.epoch, nickname=life.nickname)
     if life.holdings is not None:
         message.holdings.stamp = life.holdings.stamp
+        message.holdings.marker = life.holdings.marker
         message.holdings.blocks.extend(prefixes_to_proto(life.holdings.blocks))
         message.holdings.used.extend(prefixes_to_proto(life.holdings.used))
     return message
@@ -66,6 +74,6 @@ def _registration_from(message: ring_pb2.Registration) -> Registration:
     if message.HasField("holdings"):
         blocks = tuple(map(prefix_from_proto, message.holdings.blocks))
         used = tuple(map(prefix_from_proto, message.holdings.used))
-        holdings = Holdings(message.holdings.stamp, blocks, used)
+        holdings = Holdings(message.holdings.stamp, blocks, used, message.holdings.marker)
     epoch = read_recorded_epoch(message.epoch)
     return Registration(PeerName(message.peer), epoch, message.nickname, holdings)

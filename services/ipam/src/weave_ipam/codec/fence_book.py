@@ -11,7 +11,12 @@ import hashlib
 from collections.abc import Iterable
 
 from weave.ipam.v1 import ring_pb2
-from weave_ipam.codec.coordination import decode_returns, encode_returns, read_recorded_epoch
+from weave_ipam.codec.coordination import (
+    decode_returns,
+    encode_returns,
+    marker_of,
+    read_recorded_epoch,
+)
 from weave_ipam.codec.values import parse
 from weave_ipam.core.values.documents import Fence, Registration
 from weave_model.peer import PeerName
@@ -54,6 +59,19 @@ def latest(lives: Iterable[Registration]) -> dict[PeerName, Registration]:
         if (first.epoch, bool(first.holdings)) < (each.epoch, bool(each.holdings)):
             found[each.peer] = each
     return found
+
+
+def valid(lives: Iterable[Registration], marker: int) -> list[Registration]:
+    """Returns the latest life of each peer, without holdings that name another marker.
+
+    A peer that records no holdings rewrites only `RETURNS` when it starts, and drops its marker.
+    """
+    return [
+        each._replace(holdings=None)
+        if each.holdings and each.holdings.marker not in (0, marker)
+        else each
+        for each in latest(lives).values()
+    ]
 
 
 def find(value: bytes, peer: PeerName) -> Fence | None:
@@ -102,7 +120,7 @@ def fill(
             if former is not None and each.holdings is not None:
                 known[each.peer] = former._replace(holdings=None)
             rest.setdefault(overflow_of(each.peer), []).append(short(each))
-    return encode_returns(known.values()), rest
+    return encode_returns(known.values(), marker_of(returns)), rest
 
 
 def short(life: Registration) -> Registration:
@@ -157,7 +175,7 @@ def drop(returns: bytes, fence: Fence) -> bytes:
     """Returns the value of a key without a life that this fence ends. Raises ValueError."""
     lives = decode_returns(returns)
     left = [each for each in lives if each.peer != fence.peer or each.epoch >= fence.epoch]
-    return returns if left == list(lives) else encode_returns(left)
+    return returns if left == list(lives) else encode_returns(left, marker_of(returns))
 
 
 def _fences(value: bytes) -> list[ring_pb2.Fence]:

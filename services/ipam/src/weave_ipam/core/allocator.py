@@ -187,6 +187,8 @@ class Allocator:
         waits_for = self._queue.waits_for(request)
         if waits_for and self._progress.obstacle() is None and self._progress.no_ring():
             return self._progress.no_ring()
+        if waits_for and (unrecorded := self._takeovers.recorder.waits_for()):
+            waits_for += f", and for {unrecorded}"
         if self._leaving.waits_for(request):
             if self._peers.collision:
                 return self._peers.collision

@@ -176,14 +176,14 @@ class Leaving:
     def _receiver(self, pool: Pool) -> PeerName | None:
         """Returns the peer that gets the blocks. None: there is no such peer.
 
-        The peer is reachable, is not removed and does not leave. Peers that own a part of the ring
-        are preferred. Of several peers the one with the lowest name is selected, so that all blocks
-        go to the same peer.
+        The peer is reachable, is not removed and does not leave. The smallest owner of a part of
+        the ring is preferred, so that no peer collects the blocks of all that leave.
         """
         view = pool.ring.view
         staying = set(filter(pool.ring.may_receive, self._peers.reachable - pool.advice.leavers))
-        owners = set(view.sizes()) & staying if view is not None else set()
-        return min(owners or staying, default=None)
+        sizes = view.sizes() if view is not None else {}
+        owners = sizes.keys() & staying
+        return min(owners or staying, key=lambda peer: (sizes.get(peer, 0), peer), default=None)
 
     def _is_last(self) -> bool:
         """Returns whether there is no other peer, neither in the mesh nor in the ring."""

@@ -9,6 +9,9 @@ from weave_ipam.core.values.effects import Effect, Note, Persist, Severity
 from weave_ipam.core.values.options import Options
 from weave_ipam.core.values.records import DocumentGone, DocumentRecord, Record, State
 
+# No holdings have this stamp.
+UNMATCHED = (1 << 64) - 1
+
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:
     """Returns the state without the rings and votes of another peer name, and without the
@@ -27,7 +30,8 @@ def fitting(state: State, options: Options, effects: list[Effect]) -> State:
         documents, acceptors, geneses = {}, {}, {}
     for family, stored in list(documents.items()):
         # If this disk is a copy, the original may have completed the claim under the same stamp.
-        document = documents[family] = replace(stored, stamp=0) if stored.claim else stored
+        is_stale = stored.claim is not None and stored.stamp
+        document = documents[family] = replace(stored, stamp=UNMATCHED) if is_stale else stored
         ours = ranges.get(family)
         if ours is not None and document.universe != ours and fits(document, ours):
             text = f"the range changed from {document.universe} to {ours}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.requests.kinds import AllocateRequest, ClaimRequest
@@ -34,6 +35,9 @@ def describe(
     """Returns everything that `weave status ipam` shows."""
     delay = takeovers.removals.missing()
     families = tuple(_family(pool, peers, queue, obstacle, delay) for pool in pools)
+    if unrecorded := takeovers.recorder.waits_for():
+        troubles = *families[0].troubles, f"granted IPs are unused: waiting for {unrecorded}"
+        families = replace(families[0], troubles=troubles), *families[1:]
     unready = next((family.status for family in families if not family.ready), "")
     reason = obstacle if obstacle is not None else unready
     return Status(families, not reason, reason)

@@ -13,7 +13,7 @@ from itertools import chain
 from pathlib import Path
 
 from weave_ipam.codec import fence_book
-from weave_ipam.codec.coordination import decode_genesis, decode_returns
+from weave_ipam.codec.coordination import decode_genesis, decode_returns, marker_of
 from weave_ipam.codec.documents import decode_document
 from weave_ipam.codec.messages import decode_message
 from weave_ipam.core.values.documents import (
@@ -99,6 +99,7 @@ class MeshInputs:
         self._infos: dict[PeerName, PeerInfo] = {}
         # The nicknames of all peers that have registered in Coordination.
         self.registered: dict[PeerName, str] = {}
+        self._marker = 0
         self._returns: dict[str, tuple[Registration, ...]] = dict.fromkeys(
             (fence_book.RETURNS, *fence_book.OVERFLOW), ()
         )
@@ -194,7 +195,9 @@ class MeshInputs:
 
     def _post_registrations(self, key: str, value: bytes) -> None:
         self._returns[key] = decode_returns(value)
-        found = tuple(fence_book.latest(chain(*self._returns.values())).values())
+        if key == fence_book.RETURNS:
+            self._marker = marker_of(value)
+        found = fence_book.valid(chain(*self._returns.values()), self._marker)
         self.registered = {each.peer: each.nickname for each in found}
         self._owner.post(lambda now: self._coordination.peers_registered(found, now), "registered")
 

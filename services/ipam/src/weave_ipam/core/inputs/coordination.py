@@ -104,7 +104,7 @@ class CoordinationInputs:
         *,
         is_local: bool = False,
     ) -> None:
-        """Answers `RecordHoldings` with all registrations, and the fences of its donors.
+        """Answers `RecordHoldings` with the registrations, and the fences of its donors.
         `is_local` says that other machines do not share this Coordination."""
         self._progress.advance(now)
         registered = {each.peer: each for each in registrations}

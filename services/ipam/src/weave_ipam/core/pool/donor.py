@@ -5,7 +5,7 @@ The free addresses of a peer are unused while it is off. So each peer gets about
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
 from weave_ipam.core.pool.block_requests import ANSWER_S
@@ -104,18 +104,16 @@ class Donor:
                 if now < until and self._peers.is_reachable(source):
                     yield source, request
 
-    def surplus(self, subnet: Prefix) -> RingDocument | None:
-        """Returns the document with a grant to the smallest reachable owner, if this peer has more
-        than a quarter of the subnet free, and over three times what that one owns."""
+    def surplus(self, subnet: Prefix, peers: Container[PeerName]) -> RingDocument | None:
+        """Returns the document with a grant to the smallest owner among `peers`, if this peer has
+        over a quarter of the subnet free, and over three times what that one owns."""
         own, view, free = self._ring.own, self._ring.view, self._space.usable_count(subnet)
         if own is None or view is None or subnet.size < _SMALLEST_SHARED or 4 * free <= subnet.size:
-            return None
-        if any(self._peers.is_reachable(grant.to) for grant in own.grants):
             return None
         poor = [
             (size, peer)
             for peer, size in view.sizes().items()
-            if 3 * size < free and peer in self._peers.reachable and self._ring.may_receive(peer)
+            if 3 * size < free and peer in peers and self._ring.may_receive(peer)
         ]
         gift = self._space.gift(subnet) if poor else None
         if gift is None or gift.size * _SURPLUS_PARTS < subnet.size:

@@ -15,7 +15,7 @@ from weave_ipam.core.pool.space import Space
 from weave_ipam.core.ring.changes import give
 from weave_ipam.core.ring.paxos import acceptor_fault
 from weave_ipam.core.ring.ring import Ring
-from weave_ipam.core.ring.view import Title, View
+from weave_ipam.core.ring.view import Title
 from weave_ipam.core.ring.widening import probe_addresses
 from weave_ipam.core.values.documents import (
     TOPIC_PAXOS,
@@ -65,7 +65,8 @@ class Pool:
         self._effects = effects
         self._held: list[Prefix] = []
         self._donor = Donor(ring, self.space, peers, effects, self.quarantine)
-        self._shared_view: View | None = None
+        # The peers that have answered the claim which has just ended. So their ipam runs.
+        self.answered: frozenset[PeerName] = frozenset()
 
     @property
     def me(self) -> PeerName:
@@ -154,11 +155,14 @@ class Pool:
 
     def share_surplus(self) -> bool:
         """Grants a block if a takeover has left this peer too many. Returns whether it did."""
-        if self.ring.view is self._shared_view:
+        if not self.answered or self._held != self.ring.held():
             return False
-        self._shared_view = self.ring.view
-        document = self._donor.surplus(self.options.default_subnet)
-        if document is not None:
+        document = self._donor.surplus(
+            self.options.default_subnet, self.answered - self.advice.leavers
+        )
+        if document is None:
+            self.answered = frozenset()
+        else:
             self._write(document)
         return document is not None
 

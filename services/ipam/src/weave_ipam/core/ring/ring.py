@@ -108,14 +108,12 @@ class Ring:
         return list(offers(self._documents, Standing(self._peers.me, epoch, self._lives.ended)))
 
     def stamp_of(self, peer: PeerName) -> int | None:
-        """Returns the stamp in the document of a living peer. It is 0 if the peer has another range
-        or ring. None: this peer has no document of it."""
+        """Returns the stamp in the document of a living peer. It is 0 if the peer has another
+        ring. None: this peer has no document of it."""
         if peer in self.report.rejected:
             return 0
         document = self._documents.get(peer)
-        if document is None:
-            return None
-        return document.stamp if document.universe == self.universe else 0
+        return document.stamp if document is not None else None
 
     def held(self) -> list[Prefix]:
         """Returns the blocks in the document of this peer. Empty if the life that wrote it is

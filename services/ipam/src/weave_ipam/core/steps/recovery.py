@@ -64,14 +64,14 @@ class Recovery:
         """Returns whether the registration shows a loss of state. After a reboot, no address in use
         shows it.
 
-        The registration may be false. So a peer with documents keeps its life until it needs a
-        block, which only the registered life can record.
+        The registration may be false. So a peer with documents keeps its life until a block moves,
+        which only the registered life can bring about.
         """
         takeovers = self._parts.takeovers
-        is_lost = takeovers.own_life.has_later_registration and (
-            takeovers.recorder.is_blocked
-            or all(pool.ring.own is None for pool in self._parts.pools.values())
-        )
+        if not takeovers.own_life.has_later_registration:
+            return False
+        documents = [pool.ring.own for pool in self._parts.pools.values() if pool.ring.own]
+        is_lost = takeovers.recorder.is_blocked or not documents or any(d.grants for d in documents)
         if is_lost:
             self._notice_loss()
         return is_lost

@@ -51,6 +51,7 @@ class Claimant:
         self.deadline: float | None = None
         self.round: Round | None = None
         self.ring = pool.ring
+        self._pool = pool
         self._space = pool.space
         self._peers = peers
         self._lives = lives
@@ -150,8 +151,11 @@ class Claimant:
         peer, holdings = registration.peer, registration.holdings
         if registration.epoch != self._lives.before(peer) or self.ring.stamp_of(peer) == 0:
             return None
-        is_complete = holdings.stamp == current.stamps.get(peer)
-        return holdings.used if is_complete else (*holdings.used, *holdings.blocks)
+        blocks = holdings.blocks if holdings.stamp != current.stamps.get(peer) else ()
+        # No pod may get an address that this peer cannot reach, because its range is narrower.
+        document = self.ring.replicas.documents.get(peer)
+        added = subtract([self.ring.universe], [document.universe]) if document is not None else ()
+        return *holdings.used, *blocks, *added
 
     def _claim_back(self, unowned: list[Prefix], now: float) -> bool:
         """A peer that was removed while its pods run claims their addresses at once, so that they
@@ -278,6 +282,7 @@ class Claimant:
         self._end()
         self.ring.write(document)
         if gained:
+            self._pool.answered = frozenset(current.answers)
             size = sum(prefix.size for prefix in gained)
             text = f"{size} IPs without an owner taken over: no other peer holds them"
             self._effects.append(Note(Severity.INFO, text))

@@ -35,8 +35,9 @@ SPACING_S, SPACING_PER_PEER_S = 0.25, 0.002
 # Another writer may undo each of those records, for example a peer of 0.4.0.
 REFRESH_AGAIN_S = 3.0
 RETRY_S = 1.0
-# If Coordination does not confirm the life of a donor, this peer ignores its grants for this time.
-DOUBT_S = 3.0
+# If Coordination does not confirm the life of a donor, its grants wait for this time, or until its
+# registration changes.
+DOUBT_S = 60.0
 # The pause after Coordination had no room for the holdings.
 NO_ROOM_S = 600.0
 
@@ -48,6 +49,10 @@ class _Record(NamedTuple):
     stamp: int
     offers: list[Offer]
     rounds: list[Round]
+
+    def is_in(self, own: Registration) -> bool:
+        """Returns whether a registration is the result of this record, and not an older one."""
+        return own.epoch == self.epoch and (own.holdings or self).stamp == self.stamp
 
 
 class Recorder:
@@ -81,7 +86,9 @@ class Recorder:
         # The time of the next record if none is urgent before. None: Coordination is up to date.
         self._refresh_at: float | None = None
         self._refreshed_at = -math.inf
-        self._doubted: dict[PeerName, float] = {}
+        self._unconfirmed: set[PeerName] = set()
+        # The end of each doubt, and the registration that has caused it.
+        self._doubted: dict[PeerName, tuple[float, Registration | None]] = {}
         # Whether the store says that this peer has begun a record.
         self._is_bound = False
 
@@ -90,20 +97,24 @@ class Recorder:
         self._is_bound = is_bound
 
     def watched(self) -> bool:
-        """Takes the registration from the watch. Returns whether it has changed."""
-        before, self._registration = self._registration, self._peers.registered.get(self._peers.me)
+        """Takes the registrations from the watch. Returns whether `step` must run."""
+        registered, doubts = self._peers.registered, len(self._doubted)
+        before, self._registration = self._registration, registered.get(self._peers.me)
+        self._doubted = {p: d for p, d in self._doubted.items() if d[1] == registered.get(p)}
         if not self._is_bound:
             self._bind(None)
-        return before != self._registration
+        return before != self._registration or doubts != len(self._doubted)
 
     def step(self, now: float, epoch: Epoch | None) -> None:
         """Begins a record if one is due. `epoch` is the life of this peer. None: it is not sure
         what it holds, so it must not record."""
-        self.deadline, self.granted = None, []
+        self.deadline, self.granted, self._unconfirmed = None, [], set()
         if epoch is None:
             return
-        self._doubted = {peer: until for peer, until in self._doubted.items() if until > now}
-        offers = [o for pool in self._pools for o in pool.ring.offers(epoch) if self._is_trusted(o)]
+        self._doubted = {peer: doubt for peer, doubt in self._doubted.items() if doubt[0] > now}
+        waiting = [offer for pool in self._pools for offer in pool.ring.offers(epoch)]
+        self._unconfirmed = {offer.donor for offer in waiting if not self._is_trusted(offer)}
+        offers = [offer for offer in waiting if offer.donor not in self._unconfirmed]
         self.granted = [offer.grant.prefix for offer in offers]
         if self._running is not None:
             return
@@ -114,7 +125,14 @@ class Recorder:
             self._begin(_Record(epoch, 1 + self._rng.getrandbits(63), offers, rounds))
             return
         times = [max(due, self._retry_at)] if due is not None else []
-        self.deadline = min((*times, *self._doubted.values()), default=None)
+        self.deadline = min((*times, *(end for end, _ in self._doubted.values())), default=None)
+
+    def waits_for(self) -> str:
+        """Returns why this peer cannot use a block that it was granted. Empty if there is none."""
+        if self.granted and self.is_blocked:
+            return "Coordination to record a granted block"
+        names = ", ".join(map(self._peers.label, sorted(self._unconfirmed)))
+        return f"{names} to be reachable and registered, as donor of a block" if names else ""
 
     def recorded(
         self,
@@ -131,7 +149,7 @@ class Recorder:
         may be a lost one, so the life must be registered, unless Coordination is a local file.
         """
         record, own = self._running, registered.get(self._peers.me)
-        if record is None or own is None or own.epoch != record.epoch:
+        if record is None or own is None or not record.is_in(own):
             self.failed(now)
             return
         self._running, self._registration, self.is_blocked = None, own, False
@@ -140,9 +158,9 @@ class Recorder:
         for donor, life, _ in record.offers:
             latest = registered[donor].epoch if donor in registered else -1
             if max(latest, ended.get(donor, life)) > life or (latest < life and not is_local):
-                self._doubted[donor] = now + DOUBT_S
+                self._doubted[donor] = now + DOUBT_S, registered.get(donor)
                 self._effects.append(ReadFence(donor))
-        offers = frozenset(filter(self._is_trusted, record.offers))
+        offers = frozenset(offer for offer in record.offers if offer.donor not in self._doubted)
         self._bind(Receipt(record.epoch, record.stamp, offers))
         for each in record.rounds:
             each.returned(registered)
@@ -199,7 +217,7 @@ class Recorder:
         for each in record.rounds:
             each.needs_record, each.is_recording = False, True
         self._bind(None)
-        self._effects.append(RecordHoldings(registration, donors))
+        self._effects.append(RecordHoldings(registration, donors, bool(record.rounds)))
 
     def _bind(self, receipt: Receipt | None) -> None:
         """Until its first record, this peer lists grants at once, and claims wait for its answer.

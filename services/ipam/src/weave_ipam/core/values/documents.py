@@ -35,6 +35,8 @@ class Holdings(NamedTuple):
     stamp: int
     blocks: tuple[Prefix, ...] = ()
     used: tuple[Prefix, ...] = ()
+    # Only the shell uses it, see `fence_book.valid`.
+    marker: int = 0
 
 
 class Registration(NamedTuple):

@@ -137,8 +137,9 @@ class RegisterReturn:
 
 @dataclass(frozen=True, slots=True)
 class RecordHoldings:
-    """Write this registration with its holdings to Coordination. Then read the registrations of all
-    peers, and the fences of `donors`. No answer may be older than the write.
+    """Write this registration with its holdings to Coordination. Then read the registrations and
+    fences of this peer and `donors`, or with `has_claim` the registrations of all peers. No answer
+    may be older than the write.
 
     If Coordination has no room for the holdings, the shell removes the former ones instead. It
     answers with `holdings_recorded`, or with `holdings_failed`.
@@ -146,6 +147,7 @@ class RecordHoldings:
 
     registration: Registration
     donors: tuple[PeerName, ...] = ()
+    has_claim: bool = False
 
 
 @dataclass(frozen=True, slots=True)
