@@ -279,7 +279,7 @@ test-debian-cluster: system build ## Tests of an encrypted cluster on Debian's k
 compare-fast-path: system build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)
 
-model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=20 adds the large scopes, with this many states at most
+model: ## Visit the states of the takeover protocol in small clusters; needs rustc: MILLIONS=3 adds the large scopes, with this many states at most
 	mkdir -p build
 	rustc --edition 2024 -O -C codegen-units=1 -o build/model tests/model_ipam/main.rs
 	build/model $(MILLIONS)

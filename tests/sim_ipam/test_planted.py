@@ -152,7 +152,7 @@ def election_of_three(seed: int) -> None:
         (no_quarantine, chaos, SET_CLOCKS),
         (allocation_is_not_durable, chaos, SET_CLOCKS),
         (containers_keep_lost_addresses, chaos, SET_CLOCKS),
-        (lost_state_ends_no_life, chaos, SET_CLOCKS + 33),
+        (lost_state_ends_no_life, chaos, SILENT + 50),
         (leave_never_ends, chaos, SET_CLOCKS),
         (documents_are_complete, chaos, SILENT),
         (grants_need_no_record, chaos, SILENT),
