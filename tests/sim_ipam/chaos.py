@@ -12,6 +12,8 @@ Some histories are left out. docs/recovery.md warns of them:
 - A copy of a machine starts where it does not reach the original, or the original is the only peer.
 - Coordination loses its records while a node does not reach it, or before all running nodes have a
   ring. Or a node loses its connection to it before it has registered again.
+- Coordination is restored to a time before a node's last record, and a running node lacks the
+  newest documents of that one.
 - All files of a node are deleted while it does not reach Coordination.
 - The others need more than 1.5 s to notice a peer that comes back.
 - After a crash, gossip delivers a document that is older than one it has delivered before.

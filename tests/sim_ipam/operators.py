@@ -12,6 +12,7 @@ from tests.sim_ipam.invariants import Fate
 from tests.sim_ipam.peer import Disk
 from tests.sim_ipam.stage import Stage
 from tests.sim_ipam.world import COPY, peer_name
+from weave_ipam.core.values.documents import TOPIC_RING
 from weave_ipam.core.values.options import Observer
 
 
@@ -205,10 +206,23 @@ class Operators:
         if self._backup is None:
             self._backup = self._world.coordination.copy()
             return
+        if self._hides_a_record(self._backup):
+            return
         self._stage.note("restore records")
         self._stage.has_lost_records = True
         self._world.coordination.restore(self._backup)
         self._backup = None
+
+    def _hides_a_record(self, backup: Copy) -> bool:
+        """Whether a backup has holdings of a node whose newest documents a running one lacks."""
+        peers, recorded = self._world.peers, {name for name, _ in backup.holdings}
+        return any(
+            peers[number].replica.accepts(document, stored)
+            for peer in peers.values()
+            for document, stored in peer.replica.documents.items()
+            if document[:2] == (TOPIC_RING, peer.name) and peer.name in recorded
+            for number in self._books.up()
+        )
 
     @property
     def _may_lose_records(self) -> bool:

@@ -350,3 +350,30 @@ def test_holdings_of_many_single_addresses_stay_short_and_cover_them():
     holdings = world.coordination.holdings_of((peer_name(2), 0))
     assert len(holdings.blocks) <= MAX_PREFIXES
     assert not subtract(wanted, holdings.blocks)
+
+
+@pytest.mark.parametrize("witness", ["watch", "document"])
+def test_holdings_from_an_old_copy_of_coordination_do_not_count(witness):
+    world = sixteen(CLAIMANT, DONOR, SILENT)
+    backup = world.coordination.copy()
+    if witness == "document":
+        world.allocate(SILENT, "seen", address="10.0.0.9")
+        world.run(2.0)
+    world.partition([CLAIMANT])
+    world.run(2.0)
+    world.allocate(SILENT, "silent", address=ADDRESS)
+    world.run(2.0)
+    world.peers[SILENT].crash()
+    dead(world, DONOR)
+    world.coordination.restore(backup)
+    if witness == "document":
+        world.peers[CLAIMANT].crash()
+        world.peers[CLAIMANT].start()
+    world.run(5.0)
+
+    world.reclaim(CLAIMANT, DONOR)
+    world.run(20.0)
+    fill(world, CLAIMANT, 16)
+
+    assert not twins(world)
+    assert world.awaits(CLAIMANT, SILENT)

@@ -653,7 +653,7 @@ class Holdings(_message.Message):
     USED_FIELD_NUMBER: _builtins.int
     MARKER_FIELD_NUMBER: _builtins.int
     stamp: _builtins.int
-    """A random number, new with each record. A ring document with this stamp is complete: the peer
+    """It grows with each record of a life. A ring document with this stamp is complete: the peer
     holds nothing that the document lacks.
     """
     marker: _builtins.int

@@ -9,8 +9,8 @@ from weave_ipam.core.values.effects import Effect, Note, Persist, Severity
 from weave_ipam.core.values.options import Options
 from weave_ipam.core.values.records import DocumentGone, DocumentRecord, Record, State
 
-# No holdings have this stamp.
-UNMATCHED = (1 << 64) - 1
+# All holdings have a higher stamp.
+UNMATCHED = 1
 
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:

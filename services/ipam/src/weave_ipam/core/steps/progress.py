@@ -248,7 +248,7 @@ class Progress:
             self.touch()
         self._is_unsure = self.unknown() is not None or bool(self._parts.peers.collision)
         may_record = not (self._is_unsure or takeovers.own_life.has_left)
-        takeovers.recorder.step(now, self._epoch if may_record else None)
+        takeovers.recorder.step(now, self._clock.wall, self._epoch if may_record else None)
         self._due = takeovers.deadline()
 
     def _create_ring(self, pool: Pool, now: float) -> None:

@@ -149,8 +149,12 @@ class Claimant:
         if registration is None or registration.holdings is None:
             return None
         peer, holdings = registration.peer, registration.holdings
-        if registration.epoch != self._lives.before(peer) or self.ring.stamp_of(peer) == 0:
+        stamp, life = self.ring.stamp_of(peer), registration.epoch
+        if life != self._lives.before(peer) or stamp == 0:
             return None
+        newest = max((life, stamp or 0), self._peers.newest.get(peer, (life, 0)))
+        if (life, holdings.stamp) < newest:
+            return None  # Coordination was restored from an old copy.
         blocks = holdings.blocks if holdings.stamp != current.stamps.get(peer) else ()
         # No pod may get an address that this peer cannot reach, because its range is narrower.
         document = self.ring.replicas.documents.get(peer)

@@ -40,6 +40,7 @@ RETRY_S = 1.0
 DOUBT_S = 60.0
 # The pause after Coordination had no room for the holdings.
 NO_ROOM_S = 600.0
+_RANDOM_BITS = 20
 
 
 class _Record(NamedTuple):
@@ -82,6 +83,7 @@ class Recorder:
         self._running: _Record | None = None
         # The registration of this peer, from the watch or from the answer to a record.
         self._registration: Registration | None = None
+        self._stamp = 1
         self._retry_at = 0.0
         # The time of the next record if none is urgent before. None: Coordination is up to date.
         self._refresh_at: float | None = None
@@ -105,7 +107,7 @@ class Recorder:
             self._bind(None)
         return before != self._registration or doubts != len(self._doubted)
 
-    def step(self, now: float, epoch: Epoch | None) -> None:
+    def step(self, now: float, wall: float, epoch: Epoch | None) -> None:
         """Begins a record if one is due. `epoch` is the life of this peer. None: it is not sure
         what it holds, so it must not record."""
         self.deadline, self.granted, self._unconfirmed = None, [], set()
@@ -122,7 +124,7 @@ class Recorder:
         rounds = [each for each in claims if each.needs_record]
         due = now if offers or rounds else self._next_refresh(now, epoch)
         if due is not None and now >= max(due, self._retry_at):
-            self._begin(_Record(epoch, 1 + self._rng.getrandbits(63), offers, rounds))
+            self._begin(_Record(epoch, self._next_stamp(wall), offers, rounds))
             return
         times = [max(due, self._retry_at)] if due is not None else []
         self.deadline = min((*times, *(end for end, _ in self._doubted.values())), default=None)
@@ -198,6 +200,14 @@ class Recorder:
         documents = [pool.ring.own for pool in self._pools if pool.ring.own is not None]
         is_named = all(document.stamp == own.holdings.stamp for document in documents)
         return is_named and own.holdings.used == self._used()
+
+    def _next_stamp(self, wall: float) -> int:
+        """Returns a stamp above all former ones of this peer. The clock gives that order if the
+        documents lack a stamp. A copy of this machine gets other random bits."""
+        former = [pool.ring.own.stamp for pool in self._pools if pool.ring.own is not None]
+        lowest = max(int(wall * 1000) << _RANDOM_BITS, self._stamp, *former) + 1
+        self._stamp = lowest + self._rng.getrandbits(_RANDOM_BITS)
+        return self._stamp
 
     def _begin(self, record: _Record) -> None:
         blocks = [offer.grant.prefix for offer in record.offers]

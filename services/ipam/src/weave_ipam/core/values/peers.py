@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from weave_ipam.core.values.documents import Registration
 from weave_ipam.core.values.results import PeerInfo
 from weave_model.peer import PeerName
+from weave_model.ring import Epoch
 
 
 class Peers:
@@ -22,6 +23,8 @@ class Peers:
         self.has_met_others = False
         # The registrations in Coordination. Gossip may not know all of these peers.
         self.registered: Mapping[PeerName, Registration] = {}
+        # The life and the stamp of the newest holdings that this process has seen of each peer.
+        self.newest: dict[PeerName, tuple[Epoch, int]] = {}
         # Whether gossip has delivered its list.
         self.is_told = False
         self._nickname = nickname
@@ -41,6 +44,12 @@ class Peers:
     def register(self, registrations: Iterable[Registration]) -> None:
         """Replaces the registrations by all that Coordination has now."""
         self.registered = {each.peer: each for each in registrations}
+        for peer in self.newest.keys() - self.registered.keys() - self._known.keys():
+            del self.newest[peer]
+        for peer, epoch, _, holdings in self.registered.values():
+            if holdings is not None:
+                seen = epoch, holdings.stamp
+                self.newest[peer] = max(seen, self.newest.get(peer, seen))
 
     @property
     def names(self) -> Collection[PeerName]:
