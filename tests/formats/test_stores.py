@@ -143,6 +143,7 @@ def test_ipam_writes_the_newest_sample(entries):
         [
             records.NameRecord(state.name),
             records.CounterRecord(state.generation),
+            *[records.BoundRecord()] * state.is_bound,
             records.EndedOrderRecord(tuple(state.ended)),
             *map(records.DocumentRecord, state.documents.values()),
             *map(records.AllocationRecord, state.allocations.values()),

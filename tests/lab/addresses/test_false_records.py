@@ -10,6 +10,7 @@ from itertools import count
 
 import pytest
 
+from tests.lab.diagnosis.test_command import shares
 from tests.lab.kubernetes import API, PODS, Cluster, pod_object
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
@@ -158,10 +159,10 @@ def test_node_keeps_its_routes_after_a_false_fence_while_its_agent_is_down(lab):
     with traffic.flowing([(pods[0], pods[1])], interval_s=0.1) as stop:
         other.stop()
         spoil(lab, "ipam/reclaims/ false")
-        # The claim of n1 waits for n2, and reads its fence within this time.
+        # If the claim of n1 waits for n2, it reads that fence within this time.
         time.sleep(LOOK_AGAIN_S + EFFECT_S)
         assert traffic.unreachable_pairs(pods) == []
-        assert "(n2) to acknowledge" in one.exec(["weave", "status", "ipam"]).stdout
+        assert "n2" in shares(one)
         other.start()
         _delete_and_recover(lab)
         assert [each.lost for each in stop()] == [0]
