@@ -87,6 +87,9 @@ class Books:
         """Checks that a request to leave has its answer, unless it lacks a receiver or a ring."""
         if not self.world.coordination.has_full_watch:
             return  # In earlier seeds a peer may never see the registration of its receiver.
+        dead = [self.world.peers[each] for each, fate in self.fates.items() if fate.dead]
+        if any(document.claim for peer in dead for document in peer.state.documents.values()):
+            return  # A grant inside that claim waits until the dead peer is removed.
         call, allocator = self.fates[number].leaving, self.world.peers[number].allocator
         if call is not None and call.outcome is None and allocator is not None:
             reason = allocator.why_pending(call.request)
