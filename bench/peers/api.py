@@ -95,6 +95,7 @@ def running(lab: Lab) -> Iterator[Api]:
         (folder / "token").write_text(server.token)
         address = server.url.removeprefix("https://")
         context = ssl.create_default_context(cafile=folder / "ca.crt")
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         api = Api(underlay(lab), address, server.token, folder / "kubeconfig", context)
         wait_until(lambda: api.has("/api/v1/namespaces/default"))
         api.request("POST", _ACCOUNTS, {"metadata": {"name": "default"}})

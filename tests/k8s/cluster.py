@@ -144,6 +144,7 @@ class Cluster:
             f"https://{HOST}:6443{path}", json.dumps(changes).encode(), headers, method="PATCH"
         )
         context = ssl.create_default_context(cafile=str(FOLDER / "ca.crt"))
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with urllib.request.urlopen(request, timeout=30, context=context) as answer:
             answer.read()
 

@@ -152,6 +152,7 @@ def main() -> None:
     access = json.loads(Path(sys.argv[1]).read_text())
     cluster, token = access["clusters"][0]["cluster"], access["users"][0]["user"]["token"]
     context = ssl.create_default_context(cafile=cluster["certificate-authority"])
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
     def listed(path: str) -> list[Object]:
         url = f"{cluster['server']}/{path}?resourceVersion=0"

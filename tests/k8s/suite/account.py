@@ -108,6 +108,7 @@ def refusal(headers, path, body):
         method=method,
     )
     context = ssl.create_default_context(cafile=str(FOLDER / "ca.crt"))
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     try:
         with urllib.request.urlopen(request, timeout=30, context=context):
             return ""

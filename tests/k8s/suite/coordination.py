@@ -188,8 +188,8 @@ async def test_5000_registrations_fit_beside_all_fences(place, length):
 )
 async def test_large_uninstall_takes_one_write_of_each_node(place, count, monkeypatch, caplog):
     nodes = [f"{number:0253}" for number in range(count)]
-    found = frozenset([*nodes, "former"])
-    monkeypatch.setattr(uninstall, "_nodes_with_agents", lambda *_: asyncio.sleep(0, found))
+    found = dict.fromkeys([*nodes, "former"], True)
+    monkeypatch.setattr(uninstall, "_agents", lambda *_: asyncio.sleep(0, found))
     monkeypatch.setattr(uninstall, "PATIENCE_S", 500)
     hook = asyncio.create_task(uninstall.uninstall(place.client(""), "default", place.name, "a=b"))
     agent, former = place.agent(), place.agent()
