@@ -377,3 +377,28 @@ def test_holdings_from_an_old_copy_of_coordination_do_not_count(witness):
 
     assert not twins(world)
     assert world.awaits(CLAIMANT, SILENT)
+
+
+@pytest.mark.parametrize("claimant_notices", [True, False])
+def test_acknowledgement_ends_when_its_sender_may_have_passed_the_claimant(claimant_notices):
+    """Seed 303002340: gossip dropped the document with the claim, and so the promise."""
+    world = sixteen(CLAIMANT, DONOR, SILENT)
+    dead(world, DONOR)
+    world.reclaim(CLAIMANT, DONOR)
+    world.run(1.0)
+    claimant = world.peers[CLAIMANT]
+    world.coordination.cut(claimant.name)
+    claimant._sees_peers = claimant_notices
+    world.partition([CLAIMANT], [SILENT])
+    world.run(2.0)
+    world.mesh.remove_peer(world.peers[SILENT].replica, claimant.name)
+    world.reclaim(SILENT, DONOR)
+    fill(world, SILENT, 16)
+    if claimant_notices:
+        world.peers[SILENT].crash()
+        world.coordination.strip_holdings()
+
+    world.coordination.join(claimant.name)
+    fill(world, CLAIMANT, 16)
+
+    assert not twins(world)

@@ -80,11 +80,16 @@ class Claimant:
             return self._consider(unowned, now)
         if not overlap(unowned, current.claim.prefixes):
             return self._end()
+        if current.is_overtaken():
+            current.restart()
         # Other peers take no grant inside a claim, so it must not keep space that has an owner.
         if current.lives != self._lives.changes or subtract(current.claim.prefixes, unowned):
             # Many lives may end at once, and each new claim costs a message to each peer.
             self.deadline = current.began + ASK_AGAIN_S
             return now >= self.deadline and self._begin(unowned, now)
+        # A peer that does not reach this one may pass it by its holdings.
+        for peer in current.answers.keys() - self._peers.reachable:
+            del current.answers[peer]
         current.is_overdue = now >= current.began + SILENT_S
         awaited = self._awaited(current, current.returns)
         held = list(chain.from_iterable(awaited.values()))
@@ -238,7 +243,9 @@ class Claimant:
             return self._end() if self.round is not None else False
         claim = Claim(self._rng.getrandbits(62), tuple(prefixes))
         stamps = {peer: self.ring.stamp_of(peer) for peer in self.ring.replicas.writers}
-        self.round = Round(claim, now, self._lives.changes, prefixes, stamps)
+        self.round = Round(
+            claim, now, self._lives.changes, prefixes, stamps, dict(self._peers.newest)
+        )
         unread = [peer for peer in self._unconfirmed(self.round) if peer not in self._lives.fences]
         self._effects.extend(map(ReadFence, unread))
         self.begun += 1

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from weave_ipam.core.values.documents import Acknowledgement, Registration
 from weave_model.peer import PeerName
-from weave_model.prefix import Prefix, intersect, subtract
-from weave_model.ring import Claim
+from weave_model.prefix import Prefix, intersect, overlap, subtract
+from weave_model.ring import Claim, Epoch
 
 # The interval between two questions to a peer that has not answered.
 ASK_AGAIN_S = 1.0
@@ -31,6 +31,8 @@ class Round:
     free: list[Prefix]
     # The stamps in the documents of the other peers when the claim began.
     stamps: Mapping[PeerName, int | None]
+    # The newest holdings of each peer at that time, as in `Peers.newest`.
+    recorded: Mapping[PeerName, tuple[Epoch, int]]
     answers: dict[PeerName, Acknowledgement] = field(default_factory=dict)
     asked_at: float = -1.0
     looked_at: float = 0.0
@@ -56,6 +58,20 @@ class Round:
                 self.fenced.clear()
             self.free = subtract(self.free, message.owned)
             self.answers[source] = message
+
+    def is_overtaken(self) -> bool:
+        """Returns whether a peer that has answered has recorded a part of the claim since it began.
+
+        Its answer binds it only while it has the document with the claim, and gossip may drop that.
+        """
+        for peer in self.answers:
+            life = (self.returns or {}).get(peer)
+            if life is None or life.holdings is None:
+                continue
+            is_new = (life.epoch, life.holdings.stamp) != self.recorded.get(peer)
+            if is_new and overlap(life.holdings.blocks, self.free):
+                return True
+        return False
 
     def rival(self, prefixes: Iterable[Prefix], *, wins: bool) -> list[Prefix]:
         """Another peer claims `prefixes`. Returns the space that it must leave out."""
