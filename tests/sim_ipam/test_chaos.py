@@ -62,6 +62,7 @@ FOUND = {
     (302000244, 1000): "a claim trusted holdings from an old copy of Coordination",
     (303000923, 1000): "the simulation expected a leave to end inside the claim of a dead peer",
     (303002340, 1000): "a peer answered a claim, lost its document, and took the same address",
+    (304000053, 1000): "a peer lost a block with pods, and its document still passed for complete",
     (882020, 1000): "the former takeover gave an address twice; see test_repeated_removals.py",
     (882991, 1000): "the same",
 }

@@ -25,6 +25,7 @@ from weave_ipam.core.values.documents import Registration
 from weave_ipam.core.values.options import FamilyOptions, Observer
 from weave_ipam.core.values.results import Reclaimed
 from weave_model.prefix import Family, Prefix, subtract
+from weave_model.ring import Block
 
 pytestmark = pytest.mark.sim
 
@@ -402,3 +403,25 @@ def test_acknowledgement_ends_when_its_sender_may_have_passed_the_claimant(claim
     fill(world, CLAIMANT, 16)
 
     assert not twins(world)
+
+
+def test_document_that_loses_a_block_with_pods_is_no_longer_complete():
+    """Seed 304000053: the peer could not record the addresses that its pods now used outside."""
+    world = sixteen(CLAIMANT, DONOR, SILENT)
+    call = world.allocate(SILENT, "silent")
+    world.run(1.0)
+    world.coordination.cut(peer_name(SILENT))
+    donor = world.peers[DONOR]
+    donor.crash()
+    former = donor.state.documents[Family.IPV4]
+    blocks = (*former.blocks, Block(Prefix.parse(address_of(call)), 9))
+    world.mesh.publish(donor.replica, "ring", "4", replace(former, blocks=blocks))
+    world.run(2.0)
+    world.partition([SILENT])
+    dead(world, DONOR)
+
+    world.reclaim(CLAIMANT, DONOR)
+    fill(world, CLAIMANT, 16)
+
+    assert not twins(world)
+    assert len(world.peers[CLAIMANT].containers) == 11

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from weave_ipam.core.ring.own_document import UNMATCHED
 from weave_ipam.core.ring.widening import fits, resized
 from weave_ipam.core.values.effects import Effect, Note, Persist, Severity
 from weave_ipam.core.values.options import Options
 from weave_ipam.core.values.records import DocumentGone, DocumentRecord, Record, State
-
-# All holdings have a higher stamp.
-UNMATCHED = 1
 
 
 def fitting(state: State, options: Options, effects: list[Effect]) -> State:

@@ -20,6 +20,9 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, subtract
 from weave_model.ring import Claim, Ended, Epoch, RingDocument
 
+# The stamp of a document that is not complete. All holdings have a higher one.
+UNMATCHED = 1
+
 
 class Receipt(NamedTuple):
     """Coordination has the holdings of the life `epoch` with this stamp. They cover `offers`."""
@@ -83,6 +86,9 @@ class OwnDocument:
         document = settle(view, before, documents, standing)
         if document is not None and receipt.stamp:
             document = replace(document, stamp=receipt.stamp)
+        if document and before and document.stamp and subtract(held(before), held(document)):
+            # Pods may use the lost blocks, and only the recorded holdings still name those.
+            document, self.receipt = replace(document, stamp=UNMATCHED), None
         if document is None or (document := self._completed(document)) == before:
             self._settled = basis
             return False

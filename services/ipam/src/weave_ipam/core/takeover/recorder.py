@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from weave_ipam.core.pool.pool import Pool
 from weave_ipam.core.ring.changes import Offer
-from weave_ipam.core.ring.own_document import Receipt
+from weave_ipam.core.ring.own_document import UNMATCHED, Receipt
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.round import Round
 from weave_ipam.core.values.documents import Fence, Holdings, Registration
@@ -22,7 +22,7 @@ from weave_ipam.core.values.effects import Effect, Persist, ReadFence, RecordHol
 from weave_ipam.core.values.peers import Peers
 from weave_ipam.core.values.records import BoundRecord
 from weave_model.peer import PeerName
-from weave_model.prefix import Prefix, coalesce
+from weave_model.prefix import Prefix, coalesce, subtract
 from weave_model.ring import Epoch
 
 # A list in the holdings has at most this many prefixes.
@@ -83,7 +83,7 @@ class Recorder:
         self._running: _Record | None = None
         # The registration of this peer, from the watch or from the answer to a record.
         self._registration: Registration | None = None
-        self._stamp = 1
+        self._stamp = UNMATCHED
         self._retry_at = 0.0
         # The time of the next record if none is urgent before. None: Coordination is up to date.
         self._refresh_at: float | None = None
@@ -163,7 +163,8 @@ class Recorder:
                 self._doubted[donor] = now + DOUBT_S, registered.get(donor)
                 self._effects.append(ReadFence(donor))
         offers = frozenset(offer for offer in record.offers if offer.donor not in self._doubted)
-        self._bind(Receipt(record.epoch, record.stamp, offers))
+        is_complete = own.holdings is None or not subtract(self._used(), own.holdings.used)
+        self._bind(Receipt(record.epoch, record.stamp if is_complete else UNMATCHED, offers))
         for each in record.rounds:
             each.returned(registered)
 
