@@ -45,4 +45,4 @@ async def test_removed_peer_returns_when_the_first_key_has_no_room(monkeypatch):
         key = fence_book.overflow_of(second.name)
         await eventually(lambda: fence_book.life_of(made.coordinated.get(key)[1], second.name) == 1)
         assert await second.address("after")
-        assert made.coordinated.get(fence_book.RETURNS)[1] == b""
+        assert decode_returns(made.coordinated.get(fence_book.RETURNS)[1]) == ()
