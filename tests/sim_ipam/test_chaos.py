@@ -63,6 +63,9 @@ FOUND = {
     (303000923, 1000): "the simulation expected a leave to end inside the claim of a dead peer",
     (303002340, 1000): "a peer answered a claim, lost its document, and took the same address",
     (304000053, 1000): "a peer lost a block with pods, and its document still passed for complete",
+    (306000105, 1000): "a claim began again forever because of restored holdings",
+    (306001181, 1000): "two claimants with widened holdings made each other begin again forever",
+    (306002895, 1000): "a peer forgot that it was bound, and listed the grant of a removed donor",
     (882020, 1000): "the former takeover gave an address twice; see test_repeated_removals.py",
     (882991, 1000): "the same",
 }

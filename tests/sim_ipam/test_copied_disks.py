@@ -81,6 +81,7 @@ def test_reset_of_a_copy_gives_no_address_of_the_original_away() -> None:
     ends_well(world, copy, 1, 2, 3)
 
 
+@pytest.mark.usefixtures("without_holdings")
 def test_claim_needs_new_acknowledgements_after_a_copy_replaced_its_document() -> None:
     """A peer keeps its promise only while it has the document with the claim."""
     world = sixteen(1, 2, 3)

@@ -18,6 +18,7 @@ from tests.sim_ipam.clusters import (
 from tests.sim_ipam.coordination_client import CoordinationClient
 from tests.sim_ipam.test_lost_state import troubles
 from tests.sim_ipam.world import address_of, peer_name
+from weave_ipam.core.ring.own_document import OwnDocument
 from weave_ipam.core.ring.ring import Ring
 from weave_ipam.core.takeover.claimant import Claimant
 from weave_ipam.core.takeover.recorder import MAX_PREFIXES, Recorder
@@ -34,8 +35,14 @@ CLAIMANT, DONOR, SILENT = 1, 2, 3
 ADDRESS = "10.0.0.10"
 
 
+def donors_seem_reachable(patch):
+    """A peer that is not bound has not noticed that its donor is gone."""
+    patch.setattr(OwnDocument, "_of_reachable", lambda self, documents, standing: None)
+
+
 def grants_need_no_record(patch):
     """A peer lists a grant that it has not recorded."""
+    donors_seem_reachable(patch)
     bind = Ring.bind
     patch.setattr(Ring, "bind", lambda self, receipt, is_bound: bind(self, receipt, is_bound=False))
     patch.setattr(Recorder, "_is_trusted", lambda self, offer: False)
@@ -84,6 +91,7 @@ def used_addresses_are_not_recorded(patch):
 
 def bound_is_not_stored(patch):
     """A restarted peer without holdings in Coordination lists grants at once."""
+    donors_seem_reachable(patch)
     patch.setattr(Recorder, "start", lambda self, is_bound: None)
 
 
@@ -169,7 +177,8 @@ HISTORIES = [
 
 
 @pytest.mark.parametrize("history", dict(HISTORIES))
-def test_takeover_beside_a_silent_peer_gives_no_address_twice(history):
+def test_takeover_beside_a_silent_peer_gives_no_address_twice(history, monkeypatch):
+    donors_seem_reachable(monkeypatch)
     world = history()
 
     assert not twins(world)
@@ -381,7 +390,7 @@ def test_holdings_from_an_old_copy_of_coordination_do_not_count(witness):
 
 
 @pytest.mark.parametrize("claimant_notices", [True, False])
-def test_acknowledgement_ends_when_its_sender_may_have_passed_the_claimant(claimant_notices):
+def test_peer_that_has_answered_a_claim_does_not_pass_its_claimant(claimant_notices):
     """Seed 303002340: gossip dropped the document with the claim, and so the promise."""
     world = sixteen(CLAIMANT, DONOR, SILENT)
     dead(world, DONOR)
@@ -425,3 +434,29 @@ def test_document_that_loses_a_block_with_pods_is_no_longer_complete():
 
     assert not twins(world)
     assert len(world.peers[CLAIMANT].containers) == 11
+
+
+def test_peer_that_has_forgotten_its_record_lists_no_grant_of_an_unreachable_donor():
+    """Seed 306002895: both the store of the peer and Coordination had lost that it was bound."""
+    world = sixteen(CLAIMANT, DONOR)
+    world.add(SILENT, Observer())
+    world.run(5.0)
+    world.partition([CLAIMANT])
+    world.coordination.cut(peer_name(SILENT))
+    world.run(2.0)
+    world.allocate(SILENT, "silent", address=ADDRESS)
+    world.run(2.0)
+    dead(world, DONOR)
+    world.reclaim(CLAIMANT, DONOR)
+    fill(world, CLAIMANT, 16)
+
+    silent = world.peers[SILENT]
+    silent.crash()
+    silent.lose_state()
+    world.coordination.strip_holdings()
+    world.coordination.join(silent.name)
+    silent.start()
+    world.allocate(SILENT, "again", address=ADDRESS)
+    world.run(10.0)
+
+    assert not twins(world)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import NamedTuple
 
-from weave_ipam.core.ring.changes import Offer, Standing, held, settle
+from weave_ipam.core.ring.changes import Offer, Standing, held, offers, settle
 from weave_ipam.core.ring.genesis import differing, seeds_within
 from weave_ipam.core.ring.lives import Lives
 from weave_ipam.core.ring.replicas import Replicas
@@ -77,13 +77,21 @@ class OwnDocument:
         """
         before = self._replicas.own
         claim, changes = (self._claim, self._ended), (self._replicas.changes, self._lives.changes)
-        basis = view, epoch, claim, changes, self._unaware(), self.receipt, self.is_bound
+        basis = (
+            view,
+            epoch,
+            claim,
+            changes,
+            self._unaware(),
+            self.receipt,
+            self.is_bound or self._peers.reachable,
+        )
         if basis == self._settled:
             return False
         receipt = self._take_receipt(epoch)
-        permitted = receipt.offers if self.is_bound else None
-        standing = Standing(self._peers.me, epoch, self._lives.ended, self._claim, permitted)
-        document = settle(view, before, documents, standing)
+        standing = Standing(self._peers.me, epoch, self._lives.ended, self._claim)
+        permitted = receipt.offers if self.is_bound else self._of_reachable(documents, standing)
+        document = settle(view, before, documents, replace(standing, permitted=permitted))
         if document is not None and receipt.stamp:
             document = replace(document, stamp=receipt.stamp)
         if document and before and document.stamp and subtract(held(before), held(document)):
@@ -107,6 +115,14 @@ class OwnDocument:
         if own is not None:
             key = family_key(own.universe.family)
             self._effects.append(Publish(TOPIC_RING, key, own))
+
+    def _of_reachable(
+        self, documents: Mapping[PeerName, RingDocument], standing: Standing
+    ) -> frozenset[Offer]:
+        """Returns the offers that need no receipt. This peer and Coordination may both have lost
+        that it is bound, and a claim may have taken the space of an unreachable donor."""
+        found = offers(documents, standing)
+        return frozenset(offer for offer in found if self._peers.is_reachable(offer.donor))
 
     def _take_receipt(self, epoch: Epoch) -> Receipt:
         """Returns the receipt of this life. Its offers count once, because already the first

@@ -80,17 +80,12 @@ class Claimant:
             return self._consider(unowned, now)
         if not overlap(unowned, current.claim.prefixes):
             return self._end()
-        if current.is_overtaken():
-            current.restart()
         # Other peers take no grant inside a claim, so it must not keep space that has an owner.
         if current.lives != self._lives.changes or subtract(current.claim.prefixes, unowned):
             # Many lives may end at once, and each new claim costs a message to each peer.
             self.deadline = current.began + ASK_AGAIN_S
             return now >= self.deadline and self._begin(unowned, now)
-        # A peer that does not reach this one may pass it by its holdings.
-        for peer in current.answers.keys() - self._peers.reachable:
-            del current.answers[peer]
-        current.is_overdue = now >= current.began + SILENT_S
+        current.is_overdue = current.is_recorded and now >= current.began + SILENT_S
         awaited = self._awaited(current, current.returns)
         held = list(chain.from_iterable(awaited.values()))
         if held and subtract(current.free, held):
@@ -243,9 +238,7 @@ class Claimant:
             return self._end() if self.round is not None else False
         claim = Claim(self._rng.getrandbits(62), tuple(prefixes))
         stamps = {peer: self.ring.stamp_of(peer) for peer in self.ring.replicas.writers}
-        self.round = Round(
-            claim, now, self._lives.changes, prefixes, stamps, dict(self._peers.newest)
-        )
+        self.round = Round(claim, now, self._lives.changes, prefixes, stamps)
         unread = [peer for peer in self._unconfirmed(self.round) if peer not in self._lives.fences]
         self._effects.extend(map(ReadFence, unread))
         self.begun += 1
@@ -264,14 +257,16 @@ class Claimant:
 
     def _ask(self, current: Round, missing: list[PeerName], now: float) -> None:
         """Asks the missing peers about the claim. If none is missing, this peer records the
-        claim in Coordination, and so learns which peers have registered since."""
+        claim once more, and so learns which peers have registered since."""
         if current.may_ask(now):
             question = ClaimQuestion(self.ring.universe, current.claim.number)
-            if missing:
-                asked = filter(self._peers.is_reachable, missing)
+            asked = list(filter(self._peers.is_reachable, missing))
+            if asked and not current.is_recorded:
+                current.want_record(is_last=False)
+            elif missing:
                 self._effects.extend(SendMessage(peer, question) for peer in asked)
             elif current.returns is None:
-                current.needs_record = True
+                current.want_record(is_last=True)
             else:
                 self._effects.extend(map(ReadFence, self._unconfirmed(current)))
         doubtful = [p for p in missing if p in current.answers or not self._peers.is_reachable(p)]

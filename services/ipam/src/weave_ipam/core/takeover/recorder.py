@@ -226,12 +226,12 @@ class Recorder:
         donors = tuple(sorted({offer.donor for offer in record.offers}))
         self._running = record
         for each in record.rounds:
-            each.needs_record, each.is_recording = False, True
+            each.record_begins()
         self._bind(None)
         self._effects.append(RecordHoldings(registration, donors, bool(record.rounds)))
 
     def _bind(self, receipt: Receipt | None) -> None:
-        """Until its first record, this peer lists grants at once, and claims wait for its answer.
+        """Until its first record, this peer lists grants without one, and claims wait for it.
         Only Coordination knows of a record from before a loss of state."""
         own = self._registration
         is_bound = self._is_bound or own is None or own.holdings is not None

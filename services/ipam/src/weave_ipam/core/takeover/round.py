@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from weave_ipam.core.values.documents import Acknowledgement, Registration
 from weave_model.peer import PeerName
-from weave_model.prefix import Prefix, intersect, overlap, subtract
-from weave_model.ring import Claim, Epoch
+from weave_model.prefix import Prefix, intersect, subtract
+from weave_model.ring import Claim
 
 # The interval between two questions to a peer that has not answered.
 ASK_AGAIN_S = 1.0
@@ -31,15 +31,17 @@ class Round:
     free: list[Prefix]
     # The stamps in the documents of the other peers when the claim began.
     stamps: Mapping[PeerName, int | None]
-    # The newest holdings of each peer at that time, as in `Peers.newest`.
-    recorded: Mapping[PeerName, tuple[Epoch, int]]
     answers: dict[PeerName, Acknowledgement] = field(default_factory=dict)
     asked_at: float = -1.0
     looked_at: float = 0.0
     is_overdue: bool = False
     # Whether this peer must record its holdings with this claim now.
     needs_record: bool = False
-    # Whether such a record has begun after the last new answer.
+    # Whether Coordination has had such a record. Only then does this peer ask the others: one that
+    # answers may lose the document with the claim, and then pass this peer by its holdings.
+    is_recorded: bool = False
+    # Whether the next record shall end the claim, and whether one began after the last answer.
+    wants_last_record: bool = False
     is_recording: bool = False
     # The registrations that Coordination had after that record. None until it has answered.
     returns: Mapping[PeerName, Registration] | None = None
@@ -59,20 +61,6 @@ class Round:
             self.free = subtract(self.free, message.owned)
             self.answers[source] = message
 
-    def is_overtaken(self) -> bool:
-        """Returns whether a peer that has answered has recorded a part of the claim since it began.
-
-        Its answer binds it only while it has the document with the claim, and gossip may drop that.
-        """
-        for peer in self.answers:
-            life = (self.returns or {}).get(peer)
-            if life is None or life.holdings is None:
-                continue
-            is_new = (life.epoch, life.holdings.stamp) != self.recorded.get(peer)
-            if is_new and overlap(life.holdings.blocks, self.free):
-                return True
-        return False
-
     def rival(self, prefixes: Iterable[Prefix], *, wins: bool) -> list[Prefix]:
         """Another peer claims `prefixes`. Returns the space that it must leave out."""
         if not wins:
@@ -90,10 +78,19 @@ class Round:
             used += answer.used
         return contested
 
+    def want_record(self, *, is_last: bool) -> None:
+        """Makes the recorder write the holdings with this claim."""
+        self.needs_record, self.wants_last_record = True, is_last
+
+    def record_begins(self) -> None:
+        """The recorder has begun that write."""
+        self.needs_record, self.is_recording = False, self.wants_last_record
+
     def returned(self, registered: Mapping[PeerName, Registration]) -> None:
-        """Takes the registrations that were read after the record of this claim."""
+        """Takes the registrations that were read after a record of this claim."""
+        self.is_recorded, self.asked_at, self.needs_record = True, -1.0, False
         if self.is_recording:
-            self.returns, self.asked_at, self.needs_record = registered, -1.0, False
+            self.returns = registered
 
     def fence_read(self, peer: PeerName, *, is_old: bool) -> None:
         """Confirms a fence that was there before the claim. Otherwise the claim begins again."""
