@@ -109,8 +109,8 @@ def unseen_grant():
     return world
 
 
-def granted_while_cut_off():
-    world = sixteen(CLAIMANT, DONOR, SILENT)
+def granted_while_cut_off(world=None):
+    world = world or sixteen(CLAIMANT, DONOR, SILENT)
     world.partition([CLAIMANT])
     world.coordination.cut(peer_name(SILENT))
     world.run(2.0)
@@ -441,14 +441,7 @@ def test_peer_that_has_forgotten_its_record_lists_no_grant_of_an_unreachable_don
     world = sixteen(CLAIMANT, DONOR)
     world.add(SILENT, Observer())
     world.run(5.0)
-    world.partition([CLAIMANT])
-    world.coordination.cut(peer_name(SILENT))
-    world.run(2.0)
-    world.allocate(SILENT, "silent", address=ADDRESS)
-    world.run(2.0)
-    dead(world, DONOR)
-    world.reclaim(CLAIMANT, DONOR)
-    fill(world, CLAIMANT, 16)
+    granted_while_cut_off(world)
 
     silent = world.peers[SILENT]
     silent.crash()

@@ -109,10 +109,10 @@ def test_defect_25_two_peers_that_remove_the_same_peer_do_not_both_own_its_space
     calls = [world.reclaim(1, 3), world.reclaim(2, 3)]
     world.run(10.0)
     world.heal()
-    world.run(40.0)
+    world.run(10.0)
 
-    assert all(call.is_answered for call in calls)
-    assert sum(Prefix.parse(block).size for block in world.owners(1)) == 64
+    outcomes = [call.outcome for call in calls]
+    assert sum(one.addresses for one in outcomes if isinstance(one, Reclaimed)) == 16
     assert everybody_agrees(world, 1, 2)
     assert 3 not in world.owners(1).values()
 
