@@ -720,7 +720,7 @@ spec:
         - name: secret
           image: "docker.io/library/weave-net:0.5.0-dev"
           imagePullPolicy: IfNotPresent
-          command: [python3, -m, weave_gossip.kubernetes.first_secret]
+          command: [python3, -m, weave_installer.jobs.first_secret]
           args: ["kube-system", weave-net-mesh]
           resources: {requests: {cpu: 10m, memory: 32Mi}}
           securityContext:

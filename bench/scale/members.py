@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.core.facts import TCP_PATH_TLS, PeerFacts
-from weave_gossip.signing import Ed25519Signer
+from weave_gossip.state.signing import Ed25519Signer
 from weave_ipam.codec.documents import encode_document
 from weave_ipam.core.values.documents import SpaceAdvice
 from weave_lab.spec import DEFAULT_RANGE

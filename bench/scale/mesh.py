@@ -13,6 +13,7 @@ from bench.scale.cluster import published_pods
 from bench.scale.members import DONOR, UNDERLAY, UNIVERSE, Member
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import decode_frame, encode_frame
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.core import messages
 from weave_gossip.core.broadcast.batches import batches
 from weave_gossip.core.documents import Document, DocumentId, document_bytes, id_bytes
@@ -20,14 +21,13 @@ from weave_gossip.core.facts import TAG_BYTES, Link
 from weave_gossip.core.keys.signatures import signed
 from weave_gossip.core.peering.overlay import DEGREE
 from weave_gossip.core.replica.store import Merged, Replica
-from weave_gossip.errors import LinkError
-from weave_gossip.greeting import Greeting
-from weave_gossip.link.certificate import authority_certificate, peer_certificate
-from weave_gossip.link.credentials import Credentials
-from weave_gossip.link.framing import ByteStream, PlainStream, encode_message, read_message
-from weave_gossip.link.handshake import set_up
-from weave_gossip.link.secret import derive_key
-from weave_gossip.link.tls import make_contexts
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.certificate import authority_certificate, peer_certificate
+from weave_gossip.network.link.credentials import Credentials
+from weave_gossip.network.link.framing import ByteStream, PlainStream, encode_message, read_message
+from weave_gossip.network.link.handshake import set_up
+from weave_gossip.network.link.secret import derive_key
+from weave_gossip.network.link.tls import make_contexts
 from weave_ipam.codec.messages import decode_message
 from weave_ipam.core.values.documents import TOPIC_MESSAGES, SpaceRequest
 from weave_model.peer import PeerName

@@ -9,7 +9,7 @@ RARE = {"argparse", "cryptography.x509", "prometheus_client", "opentelemetry", "
 FAST_PATH = "weave_router.features.fast_path.kernel.programs"
 GOSSIP = """
 import weave_gossip.kubernetes.cluster
-from weave_gossip.link.credentials import make_credentials
+from weave_gossip.network.link.credentials import make_credentials
 make_credentials("secret", "", "name")
 """
 

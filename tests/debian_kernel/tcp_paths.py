@@ -14,7 +14,7 @@ from services.gossip.tests.tcp_path.nodes import local_socket, tls
 from tests.debian_kernel.encrypted_nodes import arrange
 from tests.debian_kernel.pings import PATIENCE_S
 from tests.kernel.cluster import Node
-from weave_gossip.tcp_path.orders import Event, Order, Report, read_event, write_order
+from weave_gossip.network.tcp_path.orders import Event, Order, Report, read_event, write_order
 from weave_model.prefix import Family, format_address
 from weave_router.core.planner.underlay_search import SILENCE_S, TcpPath
 from weave_router.core.planner.wireguard import Tunnel
@@ -34,7 +34,7 @@ def tcp_path(near: Node, far: Node) -> Iterator[int]:
             local = stack.enter_context(node.netns.call(partial(local_socket, _WIREGUARD)))
             ports.append(local.getsockname()[1])
             ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-            command = node.netns.command(sys.executable, "-m", "weave_gossip.tcp_path")
+            command = node.netns.command(sys.executable, "-m", "weave_gossip.network.tcp_path")
             with theirs:
                 process = subprocess.Popen(command, stdin=theirs.fileno())
             stack.callback(process.wait, PATIENCE_S)

@@ -14,7 +14,7 @@ from tests.kernel.router_process import RouterProcess
 from tests.kernel.stand_ins import serving
 from tests.waiting import wait_until
 from weave.router.v1.router_pb2 import GetStatusRequest
-from weave_cni_shim import portmap_modules
+from weave_cni_shim.host import portmap_modules
 from weave_npc.kernel.table import PolicyTable
 from weave_router import kernel_check
 

@@ -11,14 +11,14 @@ ROOT = Path(weave.__file__).parents[3]
 PROTOS = {
     "router store": ("router/src/**/records.py", "router.state"),
     "ipam store": ("ipam/src/*/codec/store.py", "ipam.state ipam.ring"),
-    "gossip store": ("gossip/src/*/state.py", ""),
+    "gossip store": ("gossip/src/*/state/stored.py", ""),
     "npc store": ("npc/src/*/pods/admitted.py", ""),
     "coordination file": ("gossip/src/*/coordination/file.py", ""),
-    "coordination": ("gossip/src/*/coordination/backend.py", ""),
+    "coordination": ("../libs/runtime/src/*/rpc/coordination.py", ""),
     "host": ("host/src/*/codec.py", "host.state"),
     "cni frame": ("cni-shim/src/*/core/frame.py", ""),
     "mesh": (
-        "gossip/src/*/greeting.py",
+        "gossip/src/*/codec/greeting.py",
         "mesh.mesh gossip.documents ipam.ring router.documents router.inspection npc.documents",
     ),
 }

@@ -12,13 +12,13 @@ from weave_cli.launch import adoption, settings
 from weave_cli.web import problems
 from weave_cli.web.model import Problem
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.host.migration import SwitchedConflist
 from weave_gossip.config import Config
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.ranges import keeper
-from weave_gossip.kubernetes.ranges.choice import joined
+from weave_installer.ranges import keeper
+from weave_installer.ranges.choice import joined
 from weave_ipam.codec import fence_book
 from weave_ipam.core.values.documents import Registration
 from weave_kubernetes.testing.api_server import FakeApiServer, node
@@ -107,7 +107,7 @@ async def small_formats(folder):
 def of_preflight(folder):
     if not importlib.util.find_spec("weave_runtime.lifecycle.preflight"):
         return {}
-    from weave_gossip.kubernetes.ranges import objections
+    from weave_installer.ranges import objections
     from weave_model.problem import Problem, Severity
     from weave_runtime.filesystem import conflists
     from weave_runtime.problems import problem_file

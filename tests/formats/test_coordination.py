@@ -7,12 +7,11 @@ import pytest
 import redis.asyncio
 
 from tests.formats.recorded import NEWEST, each_sample, raw
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
-from weave_gossip.errors import CoordinationAwayError
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.testing.api_server import FakeApiServer
+from weave_runtime.rpc.coordination import CoordinationAwayError, Entry
 
 HASH = "weave::coordination"
 MAPS = "/api/v1/namespaces/kube-system/configmaps"

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from tests.formats.recorded import NEWEST, each_sample, raw
+from weave_cni_shim.addresses.delegations import Delegations
 from weave_cni_shim.core.call import Command, parse_call
 from weave_cni_shim.core.frame import HEADER_BYTES, decode_request, encode_request
-from weave_cni_shim.delegations import Delegations
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import decode_document
 from weave_ipam.codec import documents as ipam

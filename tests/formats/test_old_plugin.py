@@ -1,6 +1,6 @@
 """The file in which cni-shim names the plugin of an old network for the host executable."""
 
-from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.host.migration import SwitchedConflist
 
 SAMPLE = b'flannel\n{"type": "flannel", "name": "cbr0"}\n'
 

@@ -1,8 +1,8 @@
 """A node finds its ranges in the state of each release."""
 
 from tests.formats.recorded import each_sample
-from weave_gossip import state
-from weave_gossip.stored_ranges import last_ranges, used_ranges
+from weave_gossip.state import stored as state
+from weave_gossip.state.stored_ranges import last_ranges, used_ranges
 
 
 @each_sample()

@@ -11,11 +11,10 @@ from tests.formats import small_formats as given
 from tests.formats.recorded import SAMPLES, each_sample
 from weave_cli.launch import adoption, settings
 from weave_cni_shim.core import other_entries
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.kubernetes.ranges import keeper, objections
+from weave_installer.ranges import keeper, objections
 from weave_ipam.codec import fence_book
 from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.api_server import FakeApiServer
@@ -33,6 +32,7 @@ from weave_router.features.migration import ranges
 from weave_runtime.filesystem import cluster_ranges, conflists, live_settings
 from weave_runtime.filesystem.journal import Journal
 from weave_runtime.problems import problem_file
+from weave_runtime.rpc.coordination import Entry
 from weave_runtime.testing.store import FakeStore
 
 of_each_release = each_sample("small")

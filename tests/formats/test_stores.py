@@ -7,8 +7,8 @@ import pytest
 
 from tests.formats.recorded import NEWEST, OLDEST, each_sample, raw
 from weave.router.v1.format1_pb2 import Format1
-from weave_gossip import state as gossip
-from weave_gossip.machine import Machine
+from weave_gossip.state import stored as gossip
+from weave_gossip.state.machine import Machine
 from weave_ipam.codec import store as ipam
 from weave_ipam.core.values import records
 from weave_model.errors import DomainError

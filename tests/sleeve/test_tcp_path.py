@@ -11,8 +11,8 @@ from services.gossip.tests.tcp_path.nodes import joined
 from services.sleeve.tests.packets import NO_OFFLOAD, udp
 from tests.sleeve.test_router import NAME, Node, as_tunnel, nodes
 from tests.waiting import wait_until
-from weave_gossip.tcp_path import trial
-from weave_gossip.tcp_path.orders import Event, read_event, write_end
+from weave_gossip.network.tcp_path import trial
+from weave_gossip.network.tcp_path.orders import Event, read_event, write_end
 from weave_model.prefix import Prefix, format_address
 from weave_router.core.planner.underlay_search import SILENCE_S, TcpPath
 from weave_router.core.planner.wireguard import Found, Tunnel

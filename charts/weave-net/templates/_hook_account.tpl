@@ -57,7 +57,7 @@ items:
             - name: expiry
               image: {{ include "weave-net.image" . | quote }}
               imagePullPolicy: {{ .Values.image.pullPolicy }}
-              command: [python3, -m, weave_gossip.kubernetes.hook_account]
+              command: [python3, -m, weave_installer.jobs.hook_account]
               args: [{{ .Release.Namespace | quote }}, {{ $name }}]
               env:
                 - {name: JOB_UID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']"}}}

@@ -103,7 +103,7 @@ spec:
         - name: report
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [python3, -m, weave_gossip.kubernetes.cleanup]
+          command: [python3, -m, weave_installer.jobs.cleanup]
           args: [{{ .Release.Namespace }}, {{ .Values.name }}]
           env:
             - {name: IMAGE, value: {{ include "weave-net.image" . | quote }}}

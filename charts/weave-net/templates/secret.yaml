@@ -89,7 +89,7 @@ containers:
   - name: secret
     image: {{ include "weave-net.image" . | quote }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
-    command: [python3, -m, weave_gossip.kubernetes.first_secret]
+    command: [python3, -m, weave_installer.jobs.first_secret]
     args: [{{ .Release.Namespace | quote }}, {{ .Values.name }}-mesh{{ if not .Values.mesh.secret.required }}, --introduce{{ end }}]
     {{- with include "weave-net.apiServerEnv" . }}
     env: {{- . | trim | nindent 6 }}

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from weave_cni_shim import kubelet
+from weave_cni_shim.requests import kubelet
 from weave_lab import pods, processes, service_view, services
 from weave_lab.cni import Json
 from weave_lab.command import SLOWNESS, run

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from weave_cni_shim.addresses import OwnAddresses
+from weave_cni_shim.addresses.source import OwnAddresses
 from weave_cni_shim.errors import AlreadyAttached
 from weave_cni_shim.testing.attaching import KEY, STEPS, World
 from weave_cni_shim.testing.fixtures import world

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from weave_cni_shim.chain import AUTO, NONE, Chain
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.install import remove_executable
+from weave_cni_shim.host.chain import AUTO, NONE, Chain
+from weave_cni_shim.host.install import remove_executable
 from weave_model.errors import NotReady
 
 

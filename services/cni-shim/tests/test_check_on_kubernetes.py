@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cni_shim import kubelet
+from weave_cni_shim.requests import kubelet
 from weave_cni_shim.testing.exec_socket import KEY, host, node, run, server
 from weave_cni_shim.testing.host import Host, Outcome
 from weave_cni_shim.testing.node import Node

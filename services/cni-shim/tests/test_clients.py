@@ -13,8 +13,8 @@ from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cni_shim.backends import NoNpc
-from weave_cni_shim.clients import IpamClient, NpcClient, RouterClient
+from weave_cni_shim.clients.backends import NoNpc
+from weave_cni_shim.clients.services import IpamClient, NpcClient, RouterClient
 from weave_cni_shim.core.port import Port
 from weave_cni_shim.testing.scripted_services import KEY, KEY_ON_WIRE, Services, channel, services
 from weave_model.attachment import Workload

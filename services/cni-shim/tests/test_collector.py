@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from weave_cni_shim.addresses import OwnAddresses
-from weave_cni_shim.attach import AttachRequest
+from weave_cni_shim.addresses.source import OwnAddresses
+from weave_cni_shim.attach.attacher import AttachRequest
 from weave_cni_shim.core.call import removal
 from weave_cni_shim.testing.node import Node
 from weave_model.attachment import AttachmentKey, ContainerId

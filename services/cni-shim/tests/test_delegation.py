@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cni_shim import addresses
+from weave_cni_shim.addresses import source as addresses
 from weave_cni_shim.testing import calls
 from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node

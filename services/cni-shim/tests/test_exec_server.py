@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from weave_cni_shim.core.frame import Request, encode_request
-from weave_cni_shim.exec_server import ExecServer
+from weave_cni_shim.requests.exec_server import ExecServer
 from weave_cni_shim.testing.exec_socket import (
     ADD,
     CONFIG,

@@ -10,7 +10,7 @@ from typing import TypeVar
 import pytest
 import uvloop
 
-from weave_cni_shim.executable import Result, call
+from weave_cni_shim.clients.executable import Result, call
 
 T = TypeVar("T")
 LOOPS = [asyncio.new_event_loop, uvloop.new_event_loop]

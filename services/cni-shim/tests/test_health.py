@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cni_shim.health import follow
+from weave_cni_shim.clients.health import follow
 from weave_runtime.rpc.client import connect
 from weave_runtime.rpc.server import Server
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.install import Conflist, install_executable, remove_executable
+from weave_cni_shim.host.install import Conflist, install_executable, remove_executable
 from weave_model.errors import Invalid, NotReady
 
 OLD, NEW = (b"\x7fELF /run/weave/cni/exec.sock %d" % number for number in (1, 2))

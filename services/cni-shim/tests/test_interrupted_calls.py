@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 from weave_cni_shim.core.frame import Answer, Request, encode_request
-from weave_cni_shim.exec_server import ExecServer
+from weave_cni_shim.requests.exec_server import ExecServer
 from weave_cni_shim.testing.exec_socket import (
     ADD,
     CONFIG,

@@ -6,7 +6,7 @@ import pytest
 
 from weave_cni_shim.core.conflist import render
 from weave_cni_shim.core.frame import Answer, encode_answer
-from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.host.migration import SwitchedConflist
 from weave_cni_shim.testing.fixtures import host
 from weave_cni_shim.testing.scripted_daemon import Daemon, run, says
 from weave_model.errors import Conflict

@@ -6,8 +6,8 @@ import shutil
 import pytest
 
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.k3s import K3sFolders
-from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.host.k3s import K3sFolders
+from weave_cni_shim.host.migration import SwitchedConflist
 from weave_model.errors import Conflict, NotReady
 
 CHAIN = ["portmap", "bandwidth"]

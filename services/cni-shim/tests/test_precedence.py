@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.precedence import Precedence
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.host.precedence import Precedence
 
 BRIDGE = {"name": "other", "plugins": [{"type": "bridge"}]}
 

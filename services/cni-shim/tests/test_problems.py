@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from weave.cni.v1.cni_pb2 import GetStatusResponse
-from weave_cni_shim.problems import problems
+from weave_cni_shim.service.problems import problems
 from weave_model.problem import Severity
 
 

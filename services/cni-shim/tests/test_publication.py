@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.publication import NOT_WRITTEN
-from weave_cni_shim.readiness import Readiness
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.host.publication import NOT_WRITTEN
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import Readiness
 from weave_cni_shim.testing.readiness import Services, conflist, readiness, running, services
 from weave_runtime.testing.waiting import eventually
 

@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.readiness import PERIODS_PER_QUESTION, Readiness
-from weave_cni_shim.readiness_log import START_S
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import PERIODS_PER_QUESTION, Readiness
+from weave_cni_shim.readiness.readiness_log import START_S
 from weave_cni_shim.testing.readiness import Services, conflist, readiness, running, services
 from weave_runtime.testing.waiting import eventually
 
@@ -60,8 +60,8 @@ async def test_check_of_the_host_hides_no_failure_of_a_service(
     services: Services, conflist: Conflist, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the services seem to have restarted, and STATUS waits for them again."""
-    monkeypatch.setattr("weave_cni_shim.readiness.PERIOD_READY_S", 0.001)
-    monkeypatch.setattr("weave_cni_shim.readiness.PERIODS_PER_QUESTION", 1_000_000)
+    monkeypatch.setattr("weave_cni_shim.readiness.readiness.PERIOD_READY_S", 0.001)
+    monkeypatch.setattr("weave_cni_shim.readiness.readiness.PERIODS_PER_QUESTION", 1_000_000)
     checks = 0
 
     async def host() -> str:
@@ -165,7 +165,7 @@ async def test_end_works_when_a_service_stops_at_the_same_time(
 async def test_readiness_checks_the_host_more_often_than_the_services(
     services: Services, conflist: Conflist, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weave_cni_shim.readiness.PERIOD_READY_S", 0.01)
+    monkeypatch.setattr("weave_cni_shim.readiness.readiness.PERIOD_READY_S", 0.01)
     services.reason = ""
     asked, looked = 0, 0
 

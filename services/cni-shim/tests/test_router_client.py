@@ -9,7 +9,7 @@ import pytest
 
 from weave.router.v1 import router_pb2
 from weave.types.v1 import types_pb2
-from weave_cni_shim.clients import RouterClient
+from weave_cni_shim.clients.services import RouterClient
 from weave_cni_shim.core.port import LiveAttachment, Port
 from weave_cni_shim.testing.scripted_services import KEY, KEY_ON_WIRE, Services, channel, services
 from weave_model.attachment import Route, Workload

@@ -13,8 +13,8 @@ import pytest
 from weave.cni.v1 import cni_pb2
 from weave.cni.v1.cni_pb2_grpc import CniStub, add_CniServicer_to_server
 from weave.types.v1 import types_pb2
-from weave_cni_shim.install import HostFiles
-from weave_cni_shim.service import CniService
+from weave_cni_shim.host.install import HostFiles
+from weave_cni_shim.service.servicer import CniService
 from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node
 from weave_model.attachment import AttachmentKey, ContainerId

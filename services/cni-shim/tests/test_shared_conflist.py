@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
-from weave_cni_shim.chain import Chain
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.migration import SwitchedConflist
+from weave_cni_shim.host.chain import Chain
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.host.migration import SwitchedConflist
 
 MESH = {"name": "mesh", "type": "mesh-cni", "exclude": ["kube-system"]}
 TUNING = {"type": "tuning", "sysctl": {"net.core.somaxconn": "500"}}

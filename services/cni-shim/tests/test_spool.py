@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from weave_cni_shim.attach.spool import Spool
 from weave_cni_shim.core.call import Call
-from weave_cni_shim.spool import Spool
 from weave_cni_shim.testing.stored_dels import Worker, folder, keep, key, running, spool, worker
 from weave_model.errors import NotReady
 from weave_runtime.testing.waiting import eventually

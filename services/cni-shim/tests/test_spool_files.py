@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from weave_cni_shim.attach.spool import Spool
 from weave_cni_shim.core.call import removal
 from weave_cni_shim.core.frame import Request, encode_request
-from weave_cni_shim.spool import Spool
 from weave_cni_shim.testing.stored_dels import Worker, folder, keep, key, running, spool, worker
 from weave_runtime.testing.waiting import eventually
 

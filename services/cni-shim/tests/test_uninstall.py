@@ -10,9 +10,9 @@ from typing import Any
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
 from weave.types.v1 import types_pb2
-from weave_cni_shim.install import Conflist, install_executable
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.readiness import Readiness
+from weave_cni_shim.host.install import Conflist, install_executable
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import Readiness
 from weave_cni_shim.uninstall import Uninstall, remove_folders
 from weave_runtime.lifecycle import removal
 from weave_runtime.rpc.client import connect

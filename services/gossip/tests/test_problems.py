@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from weave_gossip import problems
 from weave_gossip.core.documents import DocumentId
 from weave_gossip.core.status import Connection, ConnectionState, PeerView, QuarantinedDocument
+from weave_gossip.service import problems
 from weave_model.peer import PeerName
 from weave_model.problem import Severity
 

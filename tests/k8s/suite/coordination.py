@@ -12,7 +12,6 @@ import pytest
 
 from tests.k8s import figures, lone_api_server
 from tests.waiting import wait_until
-from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import configmap, receipts, uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_ipam.codec import fence_book
@@ -24,6 +23,7 @@ from weave_kubernetes import api
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.peer import PeerName
+from weave_runtime.rpc.coordination import RevisionConflictError
 from weave_runtime.rpc.watch import Table
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually, first_result

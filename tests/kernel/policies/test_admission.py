@@ -8,7 +8,7 @@ import errno
 import pytest
 
 from tests.kernel.policies.rig import CLOSED, CORE, DB, OTHER, WEB, Rig, admit, key
-from weave_cni_shim.clients import CALL_S
+from weave_cni_shim.clients.services import CALL_S
 from weave_model.attachment import Workload
 from weave_model.errors import Aborted
 from weave_model.prefix import Prefix

@@ -20,7 +20,7 @@ from tests.lab.encryption.encrypted_lab import (
 )
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave.router.v1 import documents_pb2
-from weave_gossip.link.secret import derive_key
+from weave_gossip.network.link.secret import derive_key
 from weave_lab import Lab, Node, processes
 from weave_lab.services import SERVICES
 from weave_router.core.shared_keys import MeshSecret, pair_key

@@ -18,7 +18,7 @@ import pytest
 
 from tests.waiting import wait_until
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
-from weave_gossip.link.secret import derive_key
+from weave_gossip.network.link.secret import derive_key
 from weave_lab import Lab, LabSpec, Node, processes
 from weave_lab.services import GOSSIP, SERVICES
 

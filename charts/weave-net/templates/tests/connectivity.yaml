@@ -85,7 +85,7 @@ spec:
     - name: test
       image: {{ include "weave-net.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      command: [python3, -m, weave_gossip.kubernetes.connectivity]
+      command: [python3, -m, weave_installer.jobs.connectivity]
       args: [{{ .Release.Namespace }}, app={{ .Values.name }}-test, "8080"]
       {{- /* A server at a loopback address is not there in the pod network. The Service address works then. */}}
       {{- if not (regexMatch "^(127[.]|localhost:|\\[::1\\])" .Values.kubernetes.apiServer) }}

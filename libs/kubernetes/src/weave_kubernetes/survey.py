@@ -23,6 +23,8 @@ log.addFilter(once_per(3600))
 NODES = "/api/v1/nodes"
 # The reason in the condition NetworkUnavailable=False. Weave Net writes the same.
 WORKS = "WeaveIsUp"
+# So only this message shows that weave-net has reported.
+SERVED_MESSAGE = "weave-net serves this node"
 # In the status of our DaemonSet, from the start of an uninstall.
 UNINSTALL_CONDITION = "WeaveUninstall"
 SYSTEM = "/api/v1/namespaces/kube-system"
@@ -176,6 +178,14 @@ async def read_agent_ranges(api: ApiClient, namespace: str, name: str) -> tuple[
                     if variable.get("name") == "IPALLOC_RANGE":
                         return prefixes(variable.get("value"))
     return ()
+
+
+def served_since(node: Object) -> str:
+    """Returns the time since which our agents have served a Node without an uninstall. Empty if
+    the report is not ours."""
+    report = condition(node, "NetworkUnavailable")
+    is_ours = (report.get("reason"), report.get("message")) == (WORKS, SERVED_MESSAGE)
+    return str(report.get("lastTransitionTime") or "") if is_ours else ""
 
 
 def is_served(node: Object) -> bool:

@@ -6,6 +6,7 @@
     +-- Exhausted      nothing is left of what it asks for
     +-- NotReady       try again later: something it needs is missing
     +-- Conflict       the current state forbids it
+    |   +-- StartError a service cannot start: one line, exit status 1
     +-- AlreadyThere   another program has already created what it would create
     +-- Aborted        the state has changed since: read it again, then try again
     +-- TimedOut       what it waits for did not happen in time
@@ -93,3 +94,7 @@ class Unsupported(DomainError):
     """This build or this kernel cannot do it."""
 
     kind = ErrorKind.UNSUPPORTED
+
+
+class StartError(Conflict):
+    """A service cannot start. The text names the cause and says what to do."""

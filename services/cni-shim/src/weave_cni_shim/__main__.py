@@ -6,8 +6,8 @@ import logging
 import os
 import sys
 
-from weave_cni_shim import preflight
 from weave_cni_shim.config import Config
+from weave_cni_shim.readiness import preflight
 from weave_cni_shim.uninstall import remove_folders
 from weave_cni_shim.wiring import run
 from weave_runtime.configuration.config import load_or_exit

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from datetime import timedelta
 from pathlib import Path
 
-from weave_cni_shim.chain import AUTO, NONE
 from weave_cni_shim.core.add_options import MTU_RANGE
 from weave_cni_shim.core.conflist import CHAINABLE
+from weave_cni_shim.host.chain import AUTO, NONE
 from weave_model.options import option, parse_int, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range

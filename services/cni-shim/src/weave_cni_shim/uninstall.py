@@ -18,7 +18,7 @@ import grpc
 
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
-from weave_cni_shim.install import remove_executable
+from weave_cni_shim.host.install import remove_executable
 from weave_model.errors import Aborted, DomainError
 from weave_runtime.filesystem import host_files
 from weave_runtime.lifecycle import removal

@@ -9,30 +9,34 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from weave.cni.v1.cni_pb2_grpc import add_CniServicer_to_server
-from weave_cni_shim import health, kubelet, planned_restart, portmap_modules, shaping
-from weave_cni_shim.address_adds import AddressAdds
-from weave_cni_shim.attach import Attacher
-from weave_cni_shim.backends import NoNpc, Npc
-from weave_cni_shim.chain import Chain
-from weave_cni_shim.clients import IpamClient, NpcClient, RouterClient
-from weave_cni_shim.collector import Collector
+from weave_cni_shim.addresses.delegations import Delegations
+from weave_cni_shim.addresses.sources import AddressSources
+from weave_cni_shim.attach import shaping
+from weave_cni_shim.attach.address_adds import AddressAdds
+from weave_cni_shim.attach.attacher import Attacher
+from weave_cni_shim.attach.collector import Collector
+from weave_cni_shim.attach.lifecycle import Lifecycle
+from weave_cni_shim.attach.spool import PATIENCE_S, Spool
+from weave_cni_shim.clients import health
+from weave_cni_shim.clients.backends import NoNpc, Npc
+from weave_cni_shim.clients.services import IpamClient, NpcClient, RouterClient
 from weave_cni_shim.config import Config
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.counters import Counters
-from weave_cni_shim.delegations import Delegations
-from weave_cni_shim.exec_server import ExecServer
-from weave_cni_shim.install import HostFiles, install_executable
-from weave_cni_shim.k3s import K3sFolders
-from weave_cni_shim.lifecycle import Lifecycle
-from weave_cni_shim.migration import SwitchedConflist
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.precedence import Precedence
-from weave_cni_shim.readiness import Readiness
-from weave_cni_shim.service import CniService
-from weave_cni_shim.sources import AddressSources
-from weave_cni_shim.spool import PATIENCE_S, Spool
+from weave_cni_shim.host import portmap_modules
+from weave_cni_shim.host.chain import Chain
+from weave_cni_shim.host.install import HostFiles, install_executable
+from weave_cni_shim.host.k3s import K3sFolders
+from weave_cni_shim.host.migration import SwitchedConflist
+from weave_cni_shim.host.precedence import Precedence
+from weave_cni_shim.readiness import planned_restart
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import Readiness
+from weave_cni_shim.requests import kubelet
+from weave_cni_shim.requests.counters import Counters
+from weave_cni_shim.requests.exec_server import ExecServer
+from weave_cni_shim.requests.verbs import Verbs
+from weave_cni_shim.service.servicer import CniService
 from weave_cni_shim.uninstall import Uninstall
-from weave_cni_shim.verbs import Verbs
 from weave_model.errors import NotReady
 from weave_runtime.filesystem import host_files
 from weave_runtime.lifecycle.process import Supervisor
@@ -176,6 +180,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
 
 
 def _metrics(counters: Counters, readiness: Readiness, spool: Spool) -> MetricCollector:
-    from weave_cni_shim.metrics import CniCollector
+    from weave_cni_shim.service.metrics import CniCollector
 
     return CniCollector(counters, readiness, spool)

@@ -8,14 +8,15 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from weave_gossip.core.options import DEFAULT_CONN_LIMIT, MeshOptions
-from weave_gossip.underlay import show_addresses
+from weave_gossip.network.underlay import show_addresses
+from weave_installer.options import InstallOptions
 from weave_model.egress import Entry, parse_entry
 from weave_model.footprint import FOOTPRINT
 from weave_model.options import option, parse_count, parse_int
 from weave_model.peer import PeerName, parse_unicast_name
 from weave_model.prefix import Prefix, address_from_bytes, parse_address
 from weave_model.target import Target, check_target, is_any_address, names_no_host, parse_target
-from weave_model.usable import parse_node_address, parse_range
+from weave_model.usable import parse_node_address
 from weave_runtime.configuration.addresses import (
     hide_password,
     parse_listener,
@@ -23,7 +24,6 @@ from weave_runtime.configuration.addresses import (
     parse_socket,
 )
 from weave_runtime.configuration.option_values import parse_folder
-from weave_runtime.filesystem.cluster_ranges import RangeOptions
 from weave_runtime.filesystem.live_settings import LiveOptions
 from weave_runtime.lifecycle.options import MetricsOptions, StoreOptions
 
@@ -108,7 +108,7 @@ def _parse_limit(text: str) -> int:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Config(StoreOptions, MetricsOptions, LiveOptions, RangeOptions):
+class Config(StoreOptions, MetricsOptions, LiveOptions, InstallOptions):
     """All options. `option` derives their flags and environment variables."""
 
     socket_path: Path = option(
@@ -161,20 +161,6 @@ class Config(StoreOptions, MetricsOptions, LiveOptions, RangeOptions):
         chart="egress",
         harmless=True,
         help="as for the router; its addresses do not become underlay addresses",
-    )
-    ipalloc_range: tuple[Prefix, ...] = option(
-        (),
-        env="IPALLOC_RANGE",
-        parse=parse_range,
-        help="address ranges for pods, one per family",
-    )
-    first_range: tuple[Prefix, ...] = option(
-        (),
-        parse=parse_range,
-        help="with --range-from-cluster: replaces the pod CIDR at a first install",
-    )
-    migration_from: tuple[Prefix, ...] = option(
-        (), parse=parse_range, help="pod CIDRs of an old network, which cause no warnings"
     )
     conn_limit: int = option(
         DEFAULT_CONN_LIMIT,

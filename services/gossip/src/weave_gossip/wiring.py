@@ -15,38 +15,50 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from weave.gossip.v1 import gossip_pb2_grpc, secrets_pb2_grpc
-from weave_gossip.address_changes import AddressChanges
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.config import Config
-from weave_gossip.coordination.backend import Coordination
 from weave_gossip.core.facts import TCP_PATH_TLS
-from weave_gossip.driver import Driver
-from weave_gossip.errors import StartError
-from weave_gossip.greeting import Greeting
-from weave_gossip.kernel_identity import name_in_kernel
-from weave_gossip.known_hosts import KnownHosts
-from weave_gossip.link.credentials import make_credentials
-from weave_gossip.link.gate import Lane
-from weave_gossip.link.listener import Listener, bind
-from weave_gossip.link.tls import make_contexts
-from weave_gossip.local_effects import LocalEffects
-from weave_gossip.network import TcpNetwork, find_member
-from weave_gossip.own_addresses import OwnFacts, follow_underlay
-from weave_gossip.secret_service import SecretService
-from weave_gossip.service import CoordinationService, GossipService
-from weave_gossip.settings import Settings
-from weave_gossip.signing import Ed25519Signer
-from weave_gossip.start import choose_targets, log_start, machine_of_state, make_facts, make_mesh
-from weave_gossip.state import STATE_FORMAT, SeenDocuments, load_state, prepare, targets_entry
-from weave_gossip.stored_ranges import last_ranges, used_ranges, widened
-from weave_gossip.tcp_path.paths import TcpPaths
-from weave_gossip.underlay import Underlay
-from weave_gossip.views import Views
+from weave_gossip.core.links.gate import Lane
+from weave_gossip.driver.driver import Driver
+from weave_gossip.driver.local_effects import LocalEffects
+from weave_gossip.driver.views import Views
+from weave_gossip.network.address_changes import AddressChanges
+from weave_gossip.network.known_hosts import KnownHosts
+from weave_gossip.network.link.credentials import make_credentials
+from weave_gossip.network.link.listener import Listener, bind
+from weave_gossip.network.link.tls import make_contexts
+from weave_gossip.network.own_addresses import OwnFacts, follow_underlay
+from weave_gossip.network.tcp_network import TcpNetwork, find_member
+from weave_gossip.network.tcp_path.paths import TcpPaths
+from weave_gossip.network.underlay import Underlay
+from weave_gossip.service.secret_service import SecretService
+from weave_gossip.service.servicer import CoordinationService, GossipService
+from weave_gossip.service.settings import Settings
+from weave_gossip.start.peer import (
+    choose_targets,
+    log_start,
+    machine_of_state,
+    make_facts,
+    make_mesh,
+)
+from weave_gossip.state.kernel_identity import name_in_kernel
+from weave_gossip.state.signing import Ed25519Signer
+from weave_gossip.state.stored import (
+    STATE_FORMAT,
+    SeenDocuments,
+    load_state,
+    prepare,
+    targets_entry,
+)
+from weave_gossip.state.stored_ranges import last_ranges, used_ranges, widened
+from weave_model.errors import StartError
 from weave_model.prefix import Prefix
 from weave_model.version import VERSION
 from weave_runtime.lifecycle import preflight, removal
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer
+from weave_runtime.rpc.coordination import Coordination
 from weave_runtime.rpc.server import Server
 from weave_runtime.store import Store, open_store, unreadable
 
@@ -54,8 +66,8 @@ if TYPE_CHECKING:
     from prometheus_client.registry import Collector
 
     from weave_gossip.kubernetes.cluster import Cluster
-    from weave_gossip.kubernetes.preflight.gate import Preflight
-    from weave_gossip.kubernetes.ranges.keeper import RangeKeeper
+    from weave_installer.preflight.gate import Preflight
+    from weave_installer.ranges.keeper import RangeKeeper
 
 log = logging.getLogger(__name__)
 
@@ -231,7 +243,7 @@ async def _serving(
         return driver.store_error or driver.ask(lambda mesh: mesh.queries.collision())
 
     def metrics() -> Collector:
-        from weave_gossip.metrics import MeshCollector
+        from weave_gossip.service.metrics import MeshCollector
 
         return MeshCollector(driver, is_encrypted=config.is_protected)
 
@@ -263,7 +275,7 @@ async def _complete(driver: Driver, views: Views, network: TcpNetwork, *, wait: 
 async def _await_free_node(config: Config, stack: contextlib.AsyncExitStack) -> Preflight | None:
     if not (config.preflight and config.kube_node):
         return None
-    from weave_gossip.kubernetes.preflight.gate import Preflight
+    from weave_installer.preflight.gate import Preflight
     from weave_kubernetes.api import ApiClient
 
     api = ApiClient.in_cluster(os.environ)
@@ -317,7 +329,7 @@ async def _egress_addresses(
 
 
 def _range_keeper(config: Config, coordination: Coordination) -> RangeKeeper:
-    from weave_gossip.kubernetes.ranges.keeper import RangeKeeper
+    from weave_installer.ranges.keeper import RangeKeeper
     from weave_kubernetes.api import ApiClient
 
     address = os.environ.get("KUBERNETES_SERVICE_HOST", "")

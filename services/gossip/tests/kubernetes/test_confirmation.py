@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from weave_gossip.core.status import PeerView
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes import membership
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.views import Views
 from weave_kubernetes.survey import NODES
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName

@@ -10,14 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from weave_gossip.coordination.backend import UNINSTALL_KEY, Entry
-from weave_gossip.errors import CoordinationAwayError
 from weave_gossip.kubernetes import configmap
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.kept import KeptEntries
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import FakeApiServer
+from weave_runtime.rpc.coordination import UNINSTALL_KEY, CoordinationAwayError, Entry
 from weave_runtime.rpc.watch import Synced
 from weave_runtime.store import Store, StoreError, open_store
 from weave_runtime.testing.waiting import eventually, first_result

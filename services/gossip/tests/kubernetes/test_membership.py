@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from weave_gossip.core.status import PeerView
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes import membership, uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination, decode_key, encode_key
 from weave_gossip.kubernetes.membership import DEPARTED_FOR_S, Membership, Start
-from weave_gossip.views import Views
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName

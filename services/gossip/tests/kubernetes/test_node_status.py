@@ -11,13 +11,14 @@ from typing import Any, cast
 import pytest
 
 from weave_gossip.core.status import Connection, ConnectionState, PeerView
+from weave_gossip.driver.node_facts import NodeFacts
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes import events, node_status
 from weave_gossip.kubernetes.events import Observer
-from weave_gossip.kubernetes.node_status import MESSAGE, NodeStatus, why_not_ready
-from weave_gossip.node_facts import NodeFacts
-from weave_gossip.views import Views
+from weave_gossip.kubernetes.node_status import NodeStatus, why_not_ready
 from weave_kubernetes.answers import Object
 from weave_kubernetes.node_events import EVENTS, EventWriter, Notice
+from weave_kubernetes.survey import SERVED_MESSAGE
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.peer import PeerName
 from weave_runtime.network.http import HttpServer
@@ -95,9 +96,9 @@ async def test_node_status_reports_again_for_a_node_that_was_registered_again(
 @pytest.mark.parametrize(
     ("reason", "message", "is_kept"),
     [
-        ("WeaveIsUp", MESSAGE, True),
+        ("WeaveIsUp", SERVED_MESSAGE, True),
         ("WeaveIsUp", "Weave pod has set this", False),
-        ("WeaveIsRemoved", MESSAGE, False),
+        ("WeaveIsRemoved", SERVED_MESSAGE, False),
     ],
 )
 async def test_node_status_keeps_the_time_since_which_the_node_is_served(

@@ -6,10 +6,10 @@ import random
 from dataclasses import replace
 
 from weave_gossip.core.status import PeerView
+from weave_gossip.driver.node_facts import NodeFacts
 from weave_gossip.kubernetes import nodes
 from weave_gossip.kubernetes.node_index import NodeIndex
 from weave_gossip.kubernetes.nodes import parse_node
-from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.testing.api_server import node
 from weave_model.peer import PeerName
 

@@ -5,15 +5,15 @@ import json
 
 import pytest
 
-from weave_gossip import state
 from weave_gossip.config import Config
-from weave_gossip.errors import StartError
 from weave_gossip.kubernetes import origin
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.identity import NAMESPACE, Identity
-from weave_gossip.machine import Machine
+from weave_gossip.state import stored as state
+from weave_gossip.state.machine import Machine
 from weave_kubernetes.survey import NODES, prefixes
 from weave_kubernetes.testing.api_server import node
+from weave_model.errors import StartError
 from weave_runtime.store import open_store
 from weave_runtime.testing.waiting import eventually
 

@@ -17,17 +17,16 @@ from typing import Any
 
 import pytest
 
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.core.status import PeerView
-from weave_gossip.errors import CoordinationAwayError
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination, encode_key
 from weave_gossip.kubernetes.membership import Membership
-from weave_gossip.views import Views
 from weave_kubernetes.api import TIMEOUT_S, ApiAway, ApiClient, Object, Page
 from weave_kubernetes.follower import LONGEST_RETRY_S
 from weave_kubernetes.survey import NODES
 from weave_kubernetes.testing.api_server import node
 from weave_model.peer import PeerName
+from weave_runtime.rpc.coordination import CoordinationAwayError, Entry
 from weave_runtime.store import Store
 from weave_runtime.store.protocol import Format
 from weave_runtime.testing.store import MemoryBackend

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from weave.gossip.v1 import gossip_pb2
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
-from weave_gossip.service import CoordinationService
+from weave_gossip.service.servicer import CoordinationService
+from weave_runtime.rpc.coordination import Entry
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 

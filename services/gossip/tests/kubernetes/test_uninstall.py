@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.kubernetes import uninstall
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.annotations import PUBLISHER
@@ -15,6 +14,7 @@ from weave_kubernetes.migration import ANNOTATION, LABEL
 from weave_kubernetes.taints import MARK, NOT_READY
 from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_model.errors import DomainError
+from weave_runtime.rpc.coordination import Entry
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually, first_result
 

@@ -12,9 +12,9 @@ import pytest
 
 from services.gossip.tests.shell.cluster import Node, Wire, make_node
 from services.gossip.tests.shell.sides import FakeSide, credentials, peer_name
-from weave_gossip.greeting import Greeting
-from weave_gossip.link.framing import PlainStream
-from weave_gossip.link.tls import make_contexts
+from weave_gossip.codec.greeting import Greeting
+from weave_gossip.network.link.framing import PlainStream
+from weave_gossip.network.link.tls import make_contexts
 from weave_runtime.testing.clock import IdleClock
 
 

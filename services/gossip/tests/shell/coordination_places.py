@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from weave_gossip.coordination.backend import Coordination, Entry
 from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_kubernetes.testing.api_server import FakeApiServer
+from weave_runtime.rpc.coordination import Coordination, Entry
 from weave_runtime.rpc.watch import Synced, Upsert
 
 # Longer than the retries of any back-end on a busy machine.

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import encode_frame
+from weave_gossip.codec.greeting import Greeting, greeting_digest
 from weave_gossip.codec.handshake import encode_greeting, encode_hello, encode_verdict
 from weave_gossip.core.documents import Document, DocumentId, DocumentVersion
 from weave_gossip.core.facts import TAG_BYTES, Link, PeerFacts, Removed
@@ -31,8 +32,7 @@ from weave_gossip.core.messages import (
     Unicast,
     Want,
 )
-from weave_gossip.greeting import Greeting, greeting_digest
-from weave_gossip.signing import Ed25519Signer, hello_bytes
+from weave_gossip.state.signing import Ed25519Signer, hello_bytes
 from weave_model.peer import PeerName
 
 ONE = PeerName.parse("7a:9f:c0:d4:b8:39")

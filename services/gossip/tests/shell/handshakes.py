@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 from weave_gossip.core.messages import RefusalCode
-from weave_gossip.errors import LinkError
-from weave_gossip.link.framing import PlainStream
-from weave_gossip.link.handshake import Agreed, set_up
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.framing import PlainStream
+from weave_gossip.network.link.handshake import Agreed, set_up
 
 MakeStreams = Callable[..., Any]
 

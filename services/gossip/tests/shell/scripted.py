@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.frames import document_from_proto, document_to_proto
+from weave_gossip.codec.greeting import greeting_digest
 from weave_gossip.codec.handshake import decode_hello
 from weave_gossip.core.keys.signatures import signed
-from weave_gossip.greeting import greeting_digest
-from weave_gossip.link.framing import PlainStream, encode_message, read_message
-from weave_gossip.signing import Ed25519Signer, hello_bytes
+from weave_gossip.network.link.framing import PlainStream, encode_message, read_message
+from weave_gossip.state.signing import Ed25519Signer, hello_bytes
 
 PATIENCE_S = 10
 

@@ -7,12 +7,12 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.core.keys.signatures import KEY_BYTES, Signer
 from weave_gossip.core.messages import Hello, Refusal
-from weave_gossip.greeting import Greeting
-from weave_gossip.link.credentials import Credentials, make_credentials
-from weave_gossip.link.tls import TlsContexts
-from weave_gossip.signing import Ed25519Signer
+from weave_gossip.network.link.credentials import Credentials, make_credentials
+from weave_gossip.network.link.tls import TlsContexts
+from weave_gossip.state.signing import Ed25519Signer
 from weave_model.peer import PeerName
 
 

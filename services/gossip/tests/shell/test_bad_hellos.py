@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from services.gossip.tests.shell.handshakes import MakeSide, MakeStreams, meet, refusals
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.codec.handshake import (
     decode_hello,
     encode_greeting,
@@ -16,11 +17,10 @@ from weave_gossip.codec.handshake import (
     encode_verdict,
 )
 from weave_gossip.core.messages import Refusal, RefusalCode
-from weave_gossip.errors import LinkError
-from weave_gossip.greeting import Greeting
-from weave_gossip.link.framing import MAX_HELLO_BYTES, encode_message, read_message
-from weave_gossip.link.handshake import STEP_S, set_up
-from weave_gossip.signing import Ed25519Signer
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.framing import MAX_HELLO_BYTES, encode_message, read_message
+from weave_gossip.network.link.handshake import STEP_S, set_up
+from weave_gossip.state.signing import Ed25519Signer
 
 
 @pytest.mark.parametrize("proof", [b"", bytes(64)])

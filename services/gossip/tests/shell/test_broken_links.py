@@ -10,8 +10,8 @@ import pytest
 from services.gossip.tests.shell.calls import Nodes, start_all
 from services.gossip.tests.shell.cluster import PATIENCE_S, errors, is_linked
 from weave.gossip.v1 import gossip_pb2
-from weave_gossip import underlay
-from weave_gossip.link.handshake import STEP_S
+from weave_gossip.network import underlay
+from weave_gossip.network.link.handshake import STEP_S
 
 
 async def test_status_of_a_link_shows_why_the_last_one_ended(nodes: Nodes) -> None:

@@ -18,11 +18,16 @@ from services.gossip.tests.shell.coordination_places import (
     running_redis,
     seen,
 )
-from weave_gossip.coordination.backend import MAX_KEY_BYTES, MAX_VALUE_BYTES, Entry
 from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
-from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Invalid
+from weave_runtime.rpc.coordination import (
+    MAX_KEY_BYTES,
+    MAX_VALUE_BYTES,
+    CoordinationAwayError,
+    Entry,
+    RevisionConflictError,
+)
 from weave_runtime.testing.lost_errors import lost_errors
 
 __all__ = ["api_server", "open_shared", "outage", "redis_server"]

@@ -15,10 +15,9 @@ from hypothesis import strategies as st
 
 from services.gossip.tests.shell.coordination_places import running_redis
 from weave_gossip.coordination import redis as redis_store
-from weave_gossip.coordination.backend import Entry
 from weave_gossip.coordination.file import FileCoordination
 from weave_gossip.coordination.redis import RedisCoordination
-from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
+from weave_runtime.rpc.coordination import CoordinationAwayError, Entry, RevisionConflictError
 
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=6),

@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from weave_gossip.errors import StartError
-from weave_gossip.link.credentials import make_credentials
+from weave_gossip.network.link.credentials import make_credentials
+from weave_model.errors import StartError
 
 
 def test_start_fails_with_the_reason_of_the_process():

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from services.gossip.tests.shell.sides import peer_name
-from weave_gossip import driver, mesh_log
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import LinkId
@@ -20,11 +19,12 @@ from weave_gossip.core.keys.signatures import KEY_BYTES, signed
 from weave_gossip.core.mesh import Mesh
 from weave_gossip.core.messages import Documents, Hello, Message, Ping, Pong, Refusal, Want
 from weave_gossip.core.options import MeshOptions, StartState
-from weave_gossip.driver import COMMIT_RETRY_S, Driver
-from weave_gossip.local_effects import LocalEffects
-from weave_gossip.state import SeenDocuments
+from weave_gossip.driver import driver, mesh_log
+from weave_gossip.driver.driver import COMMIT_RETRY_S, Driver
+from weave_gossip.driver.local_effects import LocalEffects
+from weave_gossip.driver.views import Views
+from weave_gossip.state.stored import SeenDocuments
 from weave_gossip.testing.signer import FakeSigner
-from weave_gossip.views import Views
 from weave_runtime.store import StoreError
 
 LINK = LinkId(1)

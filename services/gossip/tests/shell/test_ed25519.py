@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_gossip.signing import Ed25519Signer, is_signed
+from weave_gossip.state.signing import Ed25519Signer, is_signed
 
 SEED = bytes(range(32))
 DATA = b"a\0document"

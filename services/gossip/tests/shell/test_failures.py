@@ -6,7 +6,7 @@ import pytest
 
 from services.gossip.tests.shell.sides import peer_name
 from weave_gossip.core.messages import Refusal, RefusalCode
-from weave_gossip.failures import MAX_LOST, MAX_REFUSED, SHOWN_S, Failures
+from weave_gossip.network.failures import MAX_LOST, MAX_REFUSED, SHOWN_S, Failures
 
 WRONG = Refusal(RefusalCode.SECRET_WRONG, "wrong secret")
 SILENT = Refusal(RefusalCode.TIMEOUT, "nothing received for 8 s")

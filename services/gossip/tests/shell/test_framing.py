@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from weave_gossip.core.messages import RefusalCode
-from weave_gossip.errors import LinkError
-from weave_gossip.link.framing import (
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.framing import (
     MAX_MESSAGE_BYTES,
     PlainStream,
     encode_message,

@@ -27,10 +27,10 @@ from weave_gossip.core.keys.signatures import KEY_BYTES, signed
 from weave_gossip.core.mesh import Mesh
 from weave_gossip.core.messages import Documents, Hello, Message, Refusal
 from weave_gossip.core.options import MeshOptions, StartState
-from weave_gossip.errors import LinkError
-from weave_gossip.link.framing import PlainStream, encode_message
-from weave_gossip.link.handshake import set_up
-from weave_gossip.link.link import EstablishedLink
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.framing import PlainStream, encode_message
+from weave_gossip.network.link.handshake import set_up
+from weave_gossip.network.link.link import EstablishedLink
 from weave_gossip.testing.signer import FakeSigner
 
 FROZEN = Path(__file__).parent / "frozen" / "protocol-1.json"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_gossip.link.gate import (
+from weave_gossip.core.links.gate import (
     HOST_REFILL_S,
     LONGEST_WAIT_S,
     Lane,

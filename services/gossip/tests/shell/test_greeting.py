@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from weave_gossip.codec.greeting import Agreement, Greeting, greeting_digest, judge
 from weave_gossip.codec.handshake import decode_greeting, encode_greeting
 from weave_gossip.core.messages import Refusal, RefusalCode
-from weave_gossip.greeting import Agreement, Greeting, greeting_digest, judge
 
 PLAIN = Greeting()
 OLD, NEW = b"old key!", b"new key!"

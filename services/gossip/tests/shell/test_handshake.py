@@ -9,8 +9,8 @@ import pytest
 
 from services.gossip.tests.shell.handshakes import MakeSide, MakeStreams, meet, refusals
 from weave_gossip.core.messages import Refusal, RefusalCode
-from weave_gossip.link.framing import PlainStream
-from weave_gossip.link.handshake import Agreed
+from weave_gossip.network.link.framing import PlainStream
+from weave_gossip.network.link.handshake import Agreed
 
 LIMIT = Refusal(RefusalCode.LIMIT, "Connection limit reached (1)")
 

@@ -17,10 +17,10 @@ from weave_gossip.codec.frames import encode_frame
 from weave_gossip.core.documents import MAX_INCARNATION, Document, DocumentId
 from weave_gossip.core.keys.signatures import signed
 from weave_gossip.core.messages import Documents, Message, Refusal, RefusalCode, Unicast
-from weave_gossip.errors import LinkError
-from weave_gossip.link.dialler import dial
-from weave_gossip.link.framing import encode_message
-from weave_gossip.signing import Ed25519Signer
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.dialler import dial
+from weave_gossip.network.link.framing import encode_message
+from weave_gossip.state.signing import Ed25519Signer
 from weave_model.peer import PeerName
 from weave_model.target import parse_target
 from weave_runtime.testing.waiting import eventually

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_gossip.ignored import warnings
+from weave_gossip.start.ignored import warnings
 
 
 def test_warnings_name_ignored_variables_and_their_replacements() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from services.gossip.tests.shell.sides import peer_name
-from weave_gossip.kernel_identity import name_in_kernel
+from weave_gossip.state.kernel_identity import name_in_kernel
 
 MINE = peer_name(7)
 

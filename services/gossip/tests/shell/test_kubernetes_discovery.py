@@ -12,7 +12,7 @@ import pytest
 from services.gossip.tests.shell.cluster import PATIENCE_S, Node, errors
 from weave.gossip.v1 import gossip_pb2
 from weave_gossip.kubernetes import membership
-from weave_gossip.link import dialler
+from weave_gossip.network.link import dialler
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 

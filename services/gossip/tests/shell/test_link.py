@@ -12,8 +12,8 @@ from weave_gossip.codec.frames import decode_frame, encode_frame
 from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import LinkId
 from weave_gossip.core.messages import Documents, Message, Ping, Refusal, RefusalCode, Unicast
-from weave_gossip.link.framing import encode_message, read_message
-from weave_gossip.link.link import (
+from weave_gossip.network.link.framing import encode_message, read_message
+from weave_gossip.network.link.link import (
     DRAIN_S,
     LINGER_S,
     PART_S,

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from weave_gossip.errors import StartError
-from weave_gossip.link.framing import PlainStream
-from weave_gossip.link.gate import Lane
-from weave_gossip.link.listener import Listener, bind
+from weave_gossip.core.links.gate import Lane
+from weave_gossip.network.link.framing import PlainStream
+from weave_gossip.network.link.listener import Listener, bind
+from weave_model.errors import StartError
 from weave_runtime.testing.waiting import eventually
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from weave_gossip.config import Config
-from weave_gossip.machine import Machine, this_machine
-from weave_gossip.start import machine_of_state
+from weave_gossip.start.peer import machine_of_state
+from weave_gossip.state.machine import Machine, this_machine
 
 HERE = Machine("id1", ("aa", "bb"))
 NODE = Machine("", ("aa",), "node1", "uid1")

@@ -3,8 +3,8 @@
 import pytest
 
 from weave_gossip.core.status import PeerView
-from weave_gossip.nat import NatAddresses, path_hosts
-from weave_gossip.node_facts import NodeFacts
+from weave_gossip.driver.nat import NatAddresses, path_hosts
+from weave_gossip.driver.node_facts import NodeFacts
 from weave_model.peer import PeerName
 
 PEER = PeerView(PeerName.parse("02:00:00:00:00:01"), "a", False, True, 1, "uid-a")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from weave_gossip.core.facts import PeerFacts
-from weave_gossip.own_addresses import OwnFacts
+from weave_gossip.network.own_addresses import OwnFacts
 
 FIRST, SECOND = (bytes([10, 0, 0, 1]),), (bytes([10, 0, 0, 2]),)
 FACTS = PeerFacts("a", bytes(16), 6783, underlay_addresses=FIRST)

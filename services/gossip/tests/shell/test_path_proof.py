@@ -13,15 +13,15 @@ import pytest
 
 from services.gossip.tests.shell.handshakes import MakeSide
 from weave_gossip.codec.handshake import decode_verdict, encode_greeting
-from weave_gossip.errors import LinkError, NoTcpPath
-from weave_gossip.link.dialler import reach
-from weave_gossip.link.framing import PlainStream, encode_message, read_message
-from weave_gossip.link.handshake import greet
-from weave_gossip.tcp_path import paths
-from weave_gossip.tcp_path.orders import Order
-from weave_gossip.tcp_path.paths import TcpPath, TcpPaths
-from weave_gossip.tcp_path.process import Process
-from weave_gossip.tcp_path.proof import Member, prove
+from weave_gossip.network.errors import LinkError, NoTcpPath
+from weave_gossip.network.link.dialler import reach
+from weave_gossip.network.link.framing import PlainStream, encode_message, read_message
+from weave_gossip.network.link.handshake import greet
+from weave_gossip.network.tcp_path import paths
+from weave_gossip.network.tcp_path.orders import Order
+from weave_gossip.network.tcp_path.paths import TcpPath, TcpPaths
+from weave_gossip.network.tcp_path.process import Process
+from weave_gossip.network.tcp_path.proof import Member, prove
 from weave_model.errors import Absent
 from weave_model.target import Target
 from weave_runtime.testing.waiting import eventually

@@ -10,7 +10,7 @@ import redis
 
 from services.gossip.tests.shell.coordination_places import running_redis
 from weave_gossip.coordination.redis import RedisCoordination
-from weave_gossip.errors import CoordinationAwayError
+from weave_runtime.rpc.coordination import CoordinationAwayError
 
 
 async def test_swap_after_a_refusal_reaches_the_new_primary():

@@ -12,7 +12,7 @@ import pytest
 from services.gossip.tests.shell.calls import Nodes, start_all, waits_after_failure
 from services.gossip.tests.shell.cluster import PATIENCE_S, errors, is_linked
 from weave.gossip.v1 import gossip_pb2
-from weave_gossip.link import link
+from weave_gossip.network.link import link
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 

@@ -11,7 +11,7 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from services.gossip.tests.shell.calls import Nodes
 from services.gossip.tests.shell.cluster import PATIENCE_S, Node
 from weave.gossip.v1 import secrets_pb2, secrets_pb2_grpc
-from weave_gossip.link.secret import derive_key
+from weave_gossip.network.link.secret import derive_key
 
 OLD, NEW = "an old secret, long enough", "a new secret, long enough"
 

@@ -11,7 +11,7 @@ from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.errors import InvalidMessage
 from weave_gossip.core.keys.signatures import Signed, check_signed, is_authentic, signed
 from weave_gossip.core.messages import Unicast
-from weave_gossip.signing import Ed25519Signer
+from weave_gossip.state.signing import Ed25519Signer
 from weave_gossip.testing.signer import FakeSigner
 
 ONE, OTHER = bytes(32), bytes(range(32))

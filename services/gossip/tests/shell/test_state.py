@@ -10,9 +10,8 @@ import pytest
 from services.gossip.tests.shell.sides import peer_name
 from weave_gossip.codec.frames import encode_document
 from weave_gossip.core.documents import LAST_LIFE, Document, DocumentId
-from weave_gossip.errors import StartError
-from weave_gossip.machine import Machine
-from weave_gossip.state import (
+from weave_gossip.state.machine import Machine
+from weave_gossip.state.stored import (
     SEEN_DELAY_S,
     SEEN_PERIOD_BYTES,
     SEEN_PERIOD_S,
@@ -23,6 +22,7 @@ from weave_gossip.state import (
     seen_document_key,
     targets_entry,
 )
+from weave_model.errors import StartError
 from weave_runtime.store import Store
 from weave_runtime.testing.store import FakeStore
 from weave_runtime.testing.waiting import in_virtual_time

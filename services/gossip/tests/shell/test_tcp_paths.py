@@ -18,14 +18,19 @@ from services.gossip.tests.shell.handshakes import MakeSide, MakeStreams
 from weave.gossip.v1 import gossip_pb2
 from weave_gossip.codec.handshake import decode_greeting, decode_verdict, encode_greeting
 from weave_gossip.core.messages import Refusal
-from weave_gossip.errors import LinkError, NoTcpPath
-from weave_gossip.link.dialler import reach
-from weave_gossip.link.framing import CLOSED_BY_PEER, PlainStream, encode_message, read_message
-from weave_gossip.link.handshake import Greeted, greet
-from weave_gossip.tcp_path import paths
-from weave_gossip.tcp_path.orders import Event, Order, Report
-from weave_gossip.tcp_path.paths import TcpPath, TcpPaths, Udp
-from weave_gossip.tcp_path.proof import Member
+from weave_gossip.network.errors import LinkError, NoTcpPath
+from weave_gossip.network.link.dialler import reach
+from weave_gossip.network.link.framing import (
+    CLOSED_BY_PEER,
+    PlainStream,
+    encode_message,
+    read_message,
+)
+from weave_gossip.network.link.handshake import Greeted, greet
+from weave_gossip.network.tcp_path import paths
+from weave_gossip.network.tcp_path.orders import Event, Order, Report
+from weave_gossip.network.tcp_path.paths import TcpPath, TcpPaths, Udp
+from weave_gossip.network.tcp_path.proof import Member
 from weave_model.errors import Absent
 from weave_model.peer import PeerName
 from weave_model.target import Target

@@ -13,12 +13,12 @@ from cryptography import x509
 
 from services.gossip.tests.shell.sides import credentials
 from weave_gossip.core.messages import RefusalCode
-from weave_gossip.errors import LinkError
-from weave_gossip.link.certificate import authority_certificate, peer_certificate
-from weave_gossip.link.credentials import make_credentials
-from weave_gossip.link.framing import PlainStream
-from weave_gossip.link.secret import derive_key
-from weave_gossip.link.tls import TlsContexts, TlsStream, make_contexts
+from weave_gossip.network.errors import LinkError
+from weave_gossip.network.link.certificate import authority_certificate, peer_certificate
+from weave_gossip.network.link.credentials import make_credentials
+from weave_gossip.network.link.framing import PlainStream
+from weave_gossip.network.link.secret import derive_key
+from weave_gossip.network.link.tls import TlsContexts, TlsStream, make_contexts
 
 MakeStreams = Callable[..., Any]
 KEY = derive_key("secret", "")

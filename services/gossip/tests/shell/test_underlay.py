@@ -8,8 +8,8 @@ from typing import Any, Self
 
 import pytest
 
-from weave_gossip.address_changes import has_address
-from weave_gossip.underlay import Underlay, find_underlay_addresses, show_addresses
+from weave_gossip.network.address_changes import has_address
+from weave_gossip.network.underlay import Underlay, find_underlay_addresses, show_addresses
 from weave_model.target import Target
 
 

@@ -24,12 +24,12 @@ from weave.gossip.v1 import gossip_pb2
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.frames import decode_frame
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.codec.handshake import decode_greeting, decode_hello, decode_verdict
 from weave_gossip.core.keys.signatures import KEY_BYTES, is_authentic
 from weave_gossip.core.messages import Documents, Hello, Unicast
-from weave_gossip.greeting import Greeting
-from weave_gossip.link.framing import PlainStream, encode_message, read_message
-from weave_gossip.signing import Ed25519Signer, hello_bytes, is_signed
+from weave_gossip.network.link.framing import PlainStream, encode_message, read_message
+from weave_gossip.state.signing import Ed25519Signer, hello_bytes, is_signed
 
 RECORDED: dict[str, bytes] = {
     name: bytes.fromhex(text)

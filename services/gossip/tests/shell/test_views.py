@@ -7,7 +7,7 @@ from contextlib import aclosing
 from services.gossip.tests.shell.sides import peer_name
 from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import DeliverUnicast
-from weave_gossip.views import PEER_BURST, Views
+from weave_gossip.driver.views import PEER_BURST, Views
 from weave_runtime.rpc.watch import Upsert
 
 

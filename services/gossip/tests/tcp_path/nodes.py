@@ -9,8 +9,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
 from services.gossip.tests.shell.sides import credentials
-from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Event, Order, Report, Tls, read_event, write_order
+from weave_gossip.network.tcp_path.forwarder import Forwarder
+from weave_gossip.network.tcp_path.orders import Event, Order, Report, Tls, read_event, write_order
 
 Address = tuple[str, int]
 HERE, THERE = "127.0.0.1", "127.0.0.2"

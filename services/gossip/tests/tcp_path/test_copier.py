@@ -12,7 +12,7 @@ import pytest
 
 from services.gossip.tests.tcp_path.nodes import connection, local_socket
 from tests.tiers import all_at_night
-from weave_gossip.tcp_path.copier import Copier
+from weave_gossip.network.tcp_path.copier import Copier
 
 COPIER = Path(__file__).parents[2] / "copier"
 

@@ -24,9 +24,9 @@ from services.gossip.tests.tcp_path.nodes import (
     local_socket,
     wireguard,
 )
-from weave_gossip.tcp_path import trial
-from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Event, Order, read_event, write_end, write_order
+from weave_gossip.network.tcp_path import trial
+from weave_gossip.network.tcp_path.forwarder import Forwarder
+from weave_gossip.network.tcp_path.orders import Event, Order, read_event, write_end, write_order
 
 _LARGEST = 65535
 _UDP_SEGMENT = 103

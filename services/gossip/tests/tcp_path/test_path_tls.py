@@ -24,9 +24,9 @@ from services.gossip.tests.tcp_path.nodes import (
     wireguard,
 )
 from services.gossip.tests.tcp_path.test_forwarder import PING, PONG, as_stream
-from weave_gossip.link.tls import make_contexts
-from weave_gossip.tcp_path.forwarder import Forwarder
-from weave_gossip.tcp_path.orders import Event, Order, Report, read_event, write_order
+from weave_gossip.network.link.tls import make_contexts
+from weave_gossip.network.tcp_path.forwarder import Forwarder
+from weave_gossip.network.tcp_path.orders import Event, Order, Report, read_event, write_order
 
 _KEY_UPDATE = 24
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from services.gossip.tests.tcp_path.handshakes import answer, begin, packet
-from weave_gossip.tcp_path.trial import PAUSE_S, Trial
+from weave_gossip.network.tcp_path.trial import PAUSE_S, Trial
 
 DATA = b"\4\0\0\0" + bytes(144)
 

@@ -1,7 +1,7 @@
 """Holds the services of a node back until gossip has found that they can take the node over.
 
 A service that waits here has changed nothing on the host. gossip decides, because it knows the
-cluster and the range of pods (weave_gossip.kubernetes.preflight). A node with pods of ours never
+cluster and the range of pods (weave_installer.preflight). A node with pods of ours never
 waits.
 """
 

@@ -6,9 +6,9 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_cni_shim.addresses import OwnAddresses
-from weave_cni_shim.attach import Attacher, AttachRequest
-from weave_cni_shim.backends import NoNpc
+from weave_cni_shim.addresses.source import OwnAddresses
+from weave_cni_shim.attach.attacher import Attacher, AttachRequest
+from weave_cni_shim.clients.backends import NoNpc
 from weave_cni_shim.core.call import removal
 from weave_cni_shim.core.frame import Request
 from weave_cni_shim.core.result import Attached

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from weave_cni_shim.core.frame import HEADER_BYTES, Answer, Request, encode_request
-from weave_cni_shim.exec_server import ExecServer
+from weave_cni_shim.requests.exec_server import ExecServer
 from weave_cni_shim.testing.host import Host, Outcome, build
 from weave_cni_shim.testing.node import Node
 from weave_cni_shim.testing.scripted_daemon import VARIABLES

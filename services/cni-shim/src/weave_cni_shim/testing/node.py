@@ -6,19 +6,19 @@ import asyncio
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from weave_cni_shim.address_adds import AddressAdds
-from weave_cni_shim.attach import Attacher
-from weave_cni_shim.collector import Collector
+from weave_cni_shim.addresses.delegations import Delegations
+from weave_cni_shim.addresses.sources import AddressSources
+from weave_cni_shim.attach.address_adds import AddressAdds
+from weave_cni_shim.attach.attacher import Attacher
+from weave_cni_shim.attach.collector import Collector
+from weave_cni_shim.attach.lifecycle import Lifecycle
+from weave_cni_shim.attach.spool import Spool
 from weave_cni_shim.core.conflist import render
-from weave_cni_shim.delegations import Delegations
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.lifecycle import Lifecycle
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.readiness import Readiness
-from weave_cni_shim.sources import AddressSources
-from weave_cni_shim.spool import Spool
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import Readiness
+from weave_cni_shim.requests.verbs import Verbs
 from weave_cni_shim.testing.services import FakeIpam, FakeNpc, FakeRouter, Stage
-from weave_cni_shim.verbs import Verbs
 from weave_runtime.filesystem.host_files import CONFLIST
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually

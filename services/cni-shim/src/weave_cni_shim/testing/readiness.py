@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from weave_cni_shim.install import Conflist
-from weave_cni_shim.needs import Needs
-from weave_cni_shim.readiness import Readiness
+from weave_cni_shim.host.install import Conflist
+from weave_cni_shim.readiness.needs import Needs
+from weave_cni_shim.readiness.readiness import Readiness
 from weave_model.errors import NotReady
 from weave_runtime.tasks.cancelling import cancel_until_done
 

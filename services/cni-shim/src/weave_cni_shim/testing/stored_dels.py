@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from weave_cni_shim.attach.spool import Spool
 from weave_cni_shim.core.call import Call, removal
-from weave_cni_shim.spool import Spool
 from weave_model.attachment import AttachmentKey, ContainerId
 
 

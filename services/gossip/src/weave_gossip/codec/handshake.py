@@ -8,11 +8,11 @@ from __future__ import annotations
 from google.protobuf.message import DecodeError, Message
 
 from weave.mesh.v1 import mesh_pb2
+from weave_gossip.codec.greeting import Greeting
 from weave_gossip.codec.identity import check_identity, read_universes
 from weave_gossip.codec.text import MAX_NICKNAME, MAX_REASON, printable
 from weave_gossip.core.keys.signatures import KEY_BYTES
 from weave_gossip.core.messages import Hello, Refusal, RefusalCode
-from weave_gossip.greeting import Greeting
 from weave_model.peer import PeerName
 
 _KNOWN_CODES = frozenset(map(int, RefusalCode))

@@ -16,11 +16,16 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from weave_gossip.coordination.backend import MAX_ENTRIES, Entry, check_limits
-from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
 from weave_runtime.filesystem.files import replace_file, sync_folder
 from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.coordination import (
+    MAX_ENTRIES,
+    CoordinationAwayError,
+    Entry,
+    RevisionConflictError,
+    check_limits,
+)
 from weave_runtime.rpc.watch import Table
 from weave_runtime.tasks.pulse import pulse
 from weave_runtime.tasks.retried import Retried

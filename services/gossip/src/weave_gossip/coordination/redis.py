@@ -18,18 +18,19 @@ from typing import Any
 import redis.asyncio
 from redis.exceptions import ReadOnlyError, RedisError, ResponseError
 
-from weave_gossip.coordination.backend import (
-    FORMAT_KEY,
-    MAX_ENTRIES,
-    Entry,
-    check_format,
-    check_limits,
-)
-from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_model.errors import Exhausted
 from weave_runtime.configuration.addresses import split_durable
 from weave_runtime.network.reasons import words_of
 from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.coordination import (
+    FORMAT_KEY,
+    MAX_ENTRIES,
+    CoordinationAwayError,
+    Entry,
+    RevisionConflictError,
+    check_format,
+    check_limits,
+)
 from weave_runtime.rpc.watch import Table
 from weave_runtime.tasks.retried import Retried
 

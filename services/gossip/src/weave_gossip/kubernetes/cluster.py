@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from weave_gossip.config import Config
-from weave_gossip.driver import Driver
+from weave_gossip.driver.driver import Driver
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes.events import Observer
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.joining import Joining
 from weave_gossip.kubernetes.membership import Membership, Start, check_entry
 from weave_gossip.kubernetes.node_status import READY_PORT, NodeStatus
-from weave_gossip.views import Views
 from weave_kubernetes.api import ApiClient
 from weave_kubernetes.node_events import EventWriter
 from weave_runtime.lifecycle.process import Supervisor

@@ -18,15 +18,6 @@ import random
 import re
 from collections.abc import Mapping
 
-from weave_gossip.coordination.backend import (
-    FORMAT_KEY,
-    MAX_ENTRIES,
-    UNINSTALL_KEY,
-    Entry,
-    check_format,
-    check_limits,
-)
-from weave_gossip.errors import CoordinationAwayError, RevisionConflictError
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.kept import KeptEntries
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
@@ -34,6 +25,16 @@ from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
 from weave_model.errors import Exhausted, Invalid
+from weave_runtime.rpc.coordination import (
+    FORMAT_KEY,
+    MAX_ENTRIES,
+    UNINSTALL_KEY,
+    CoordinationAwayError,
+    Entry,
+    RevisionConflictError,
+    check_format,
+    check_limits,
+)
 from weave_runtime.rpc.watch import Table
 from weave_runtime.store import StoreError
 from weave_runtime.tasks.retried import Retried

@@ -11,8 +11,8 @@ from contextlib import suppress
 from urllib.parse import quote
 
 from weave_gossip.core.status import PeerView
+from weave_gossip.driver.node_facts import NodeFacts
 from weave_gossip.kubernetes.nodes import parse_node
-from weave_gossip.node_facts import NodeFacts
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.survey import NODES
 from weave_model.peer import PeerName

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Sequence
 
 from weave_gossip.core.status import Connection, ConnectionState
-from weave_gossip.driver import Driver
+from weave_gossip.driver.driver import Driver
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes.membership import Membership
 from weave_gossip.kubernetes.notices import Notices, Sight
-from weave_gossip.views import Views
 from weave_kubernetes.node_events import EventWriter
 from weave_model.prefix import Prefix
 from weave_runtime.tasks.retried import Retried

@@ -10,9 +10,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
+from weave_model.errors import StartError
 from weave_runtime.store import Store, StoreError
 
 log = logging.getLogger(__name__)

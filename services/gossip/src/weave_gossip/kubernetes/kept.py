@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
-from weave_gossip.coordination.backend import UNINSTALL_KEY, Entry
+from weave_runtime.rpc.coordination import UNINSTALL_KEY, Entry
 from weave_runtime.store import Store
 
 _KEY = "coordination"

@@ -13,15 +13,15 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from weave_gossip.address_changes import has_address
 from weave_gossip.core.status import PeerView
-from weave_gossip.driver import Driver
+from weave_gossip.driver.driver import Driver
+from weave_gossip.driver.node_facts import NodeFacts
+from weave_gossip.driver.views import Views
 from weave_gossip.kubernetes import nodes
 from weave_gossip.kubernetes.confirmation import Confirmation
 from weave_gossip.kubernetes.node_index import NodeIndex
 from weave_gossip.kubernetes.nodes import NodeSeen
-from weave_gossip.node_facts import NodeFacts
-from weave_gossip.views import Views
+from weave_gossip.network.address_changes import has_address
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable
 
-from weave_gossip.node_facts import NodeFacts
+from weave_gossip.driver.node_facts import NodeFacts
 from weave_kubernetes import shared_addresses
 from weave_model.target import format_endpoint
 

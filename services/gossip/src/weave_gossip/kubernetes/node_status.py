@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import WORKS, condition
+from weave_kubernetes.survey import SERVED_MESSAGE, WORKS, served_since
 from weave_kubernetes.taints import remove_taint
 from weave_runtime.network.http_client import HttpError, fetch
 from weave_runtime.observability.logs import once_per
@@ -27,8 +27,6 @@ _TIMEOUT_S = 5.0
 _MAX_REASON_BYTES = 4096
 
 _TYPE = "NetworkUnavailable"
-# Weave Net gives the same reason, so only the message shows who has reported.
-MESSAGE = "weave-net serves this node"
 
 
 class NodeStatus:
@@ -85,20 +83,12 @@ class NodeStatus:
             await remove_taint(self._api, self._node, self._startup_taint)
 
 
-def served_since(node: Object) -> str:
-    """Returns the time since which our agents have served a Node without an uninstall. Empty if
-    the report is not ours."""
-    report = condition(node, _TYPE)
-    is_ours = (report.get("reason"), report.get("message")) == (WORKS, MESSAGE)
-    return str(report.get("lastTransitionTime") or "") if is_ours else ""
-
-
 def _condition(now: str, since: str) -> Object:
     return {
         "type": _TYPE,
         "status": "False",
         "reason": WORKS,
-        "message": MESSAGE,
+        "message": SERVED_MESSAGE,
         "lastHeartbeatTime": now,
         "lastTransitionTime": since,
     }

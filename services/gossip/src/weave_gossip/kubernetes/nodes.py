@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from weave_gossip.core.status import PeerView
-from weave_gossip.node_facts import NodeFacts
+from weave_gossip.driver.node_facts import NodeFacts
 from weave_kubernetes.survey import WORKS
 from weave_kubernetes.taints import is_not_ready
 from weave_model.peer import PeerName

@@ -12,22 +12,22 @@ import logging
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from weave_gossip import state
 from weave_gossip.config import Config
-from weave_gossip.errors import CoordinationAwayError
 from weave_gossip.kubernetes import identity
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.membership import check_entry, stored_uids
-from weave_gossip.kubernetes.ranges import keeper
-from weave_gossip.kubernetes.ranges.choice import contradicts, joined
-from weave_gossip.machine import Machine
-from weave_gossip.state import Loaded
-from weave_gossip.stored_ranges import used_ranges
+from weave_gossip.state import stored as state
+from weave_gossip.state.machine import Machine
+from weave_gossip.state.stored import Loaded
+from weave_gossip.state.stored_ranges import used_ranges
+from weave_installer.ranges import keeper
+from weave_installer.ranges.choice import contradicts, joined
 from weave_kubernetes.api import ACCOUNT_DIR, ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, prefixes
 from weave_model.errors import DomainError
 from weave_runtime.observability.logs import once_per
+from weave_runtime.rpc.coordination import CoordinationAwayError
 from weave_runtime.store import Store, former_state, unreadable
 
 log = logging.getLogger(__name__)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import hashlib
 from http import HTTPStatus
 
-from weave_gossip.errors import CoordinationAwayError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
+from weave_runtime.rpc.coordination import CoordinationAwayError
 
 DONE_PREFIX = "uninstalled/"
 # A demand that asks for receipts is this word, and the UID of the shared ConfigMap. Agents of

@@ -17,20 +17,19 @@ import sys
 import time
 import uuid
 from contextlib import suppress
-from http import HTTPStatus
 from urllib.parse import quote
 
-from weave_gossip.coordination.backend import UNINSTALL_KEY, Coordination
-from weave_gossip.errors import RevisionConflictError
 from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.uninstall_sign import UninstallSign
+from weave_installer.jobs.cleanup import clean_node_objects, cleanup_command
 from weave_kubernetes import cleanup
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import NODES, condition
+from weave_kubernetes.survey import condition
 from weave_model.errors import DomainError
 from weave_runtime.observability import logs
+from weave_runtime.rpc.coordination import UNINSTALL_KEY, Coordination, RevisionConflictError
 
 log = logging.getLogger(__name__)
 
@@ -45,11 +44,6 @@ PATIENCE_S = 90.0
 # An agent that is not ready may still clean up, but one with a service that does not run cannot.
 UNREADY_S = 10.0
 _POLL_S = 0.5
-_ATTEMPTS = 5
-_PATCH_TYPES = {
-    "merge": "application/merge-patch+json",
-    "strategic": "application/strategic-merge-patch+json",
-}
 _OWN_PODS_S = 20.0
 # Makes sure that the ConfigMap exists, because it owns the receipts.
 _OWNER_KEY = "receipts"
@@ -108,38 +102,6 @@ async def uninstall(api: ApiClient, namespace: str, name: str, selector: str, jo
     await sign.give(b"")
     await clean_node_objects(api)
     return 0
-
-
-async def clean_node_objects(api: ApiClient) -> None:
-    """Removes our marks from all Nodes. Raises ApiAway."""
-    try:
-        names, _ = await api.list_as(NODES, _name_if_marked)
-        for name in filter(None, names):
-            await _unmark(api, f"{NODES}/{name}")
-    except ApiRefused as error:
-        log.warning("%s: Nodes may keep our taint; run %s", error, cleanup_command())
-
-
-def cleanup_command() -> str:
-    """The chart knows its options."""
-    return os.environ.get("CLEANUP_COMMAND") or "kubectl weave cleanup --image=IMAGE"
-
-
-def _name_if_marked(node: Object) -> str:
-    return str(node["metadata"]["name"]) if any(cleanup.patches(node)) else ""
-
-
-async def _unmark(api: ApiClient, path: str) -> None:
-    for attempt in range(1, _ATTEMPTS + 1):
-        try:
-            for body, kind, part in cleanup.patches(await api.request("GET", path)):
-                where = f"{path}/{part}" if part else path
-                await api.request("PATCH", where, body, kind=_PATCH_TYPES[kind])
-        except ApiRefused as error:
-            if error.status != HTTPStatus.CONFLICT or attempt == _ATTEMPTS:
-                raise
-        else:
-            return
 
 
 async def _remove_own_pods(api: ApiClient, namespace: str, name: str) -> None:

@@ -15,11 +15,11 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 
-from weave_gossip.coordination.backend import Entry
-from weave_gossip.errors import StartError
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import UNINSTALL_CONDITION
+from weave_model.errors import StartError
+from weave_runtime.rpc.coordination import Entry
 from weave_runtime.tasks.retried import Retried
 
 log = logging.getLogger(__name__)

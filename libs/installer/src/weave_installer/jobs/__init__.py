@@ -1,0 +1,1 @@
+"""The Jobs of the chart run these programs."""

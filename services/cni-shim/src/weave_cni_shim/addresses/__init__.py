@@ -1,0 +1,1 @@
+"""These modules get the addresses of an attachment from ipam or from another IPAM plugin."""

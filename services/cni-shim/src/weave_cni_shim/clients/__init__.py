@@ -1,0 +1,1 @@
+"""These modules call ipam, the router, npc and the executables of other plugins."""

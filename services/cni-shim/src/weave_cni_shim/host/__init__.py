@@ -1,0 +1,1 @@
+"""These modules write the conflist and the executables on the host."""

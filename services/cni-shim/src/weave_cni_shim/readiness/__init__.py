@@ -1,0 +1,1 @@
+"""These modules decide whether an ADD would succeed."""

@@ -1,0 +1,1 @@
+"""These modules take the requests of the container runtime, and answer them."""

@@ -1,0 +1,1 @@
+"""These modules serve cni-shim's gRPC interface, its problems and its metrics."""

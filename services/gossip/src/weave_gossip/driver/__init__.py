@@ -1,0 +1,1 @@
+"""These modules feed the core, perform its effects, and keep what watchers see."""

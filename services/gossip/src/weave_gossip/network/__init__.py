@@ -1,0 +1,1 @@
+"""These modules connect the driver to other peers over TCP."""

@@ -1,0 +1,1 @@
+"""These modules serve gossip's gRPC interface, its problems and its metrics."""
