@@ -1,4 +1,4 @@
-# Rendered from charts/weave-net by scripts/render-chart: tells all nodes to clean up, and waits.
+# Rendered from charts/weave-net by scripts/render-chart: ends the agents, and cleans all nodes.
 # Applying this file removes nothing, because the CronJob never runs. It is the template of the Job.
 #   kubectl apply -f weave-net-uninstall.yaml
 #   kubectl -n kube-system create job weave-net-uninstall --from=cronjob/weave-net-uninstall
@@ -8,7 +8,6 @@
 #   kubectl -n kube-system delete secret weave-net-mesh
 ---
 # Source: weave-net/templates/uninstall.yaml
-# Tells all nodes to clean up before the release is deleted, and waits until they have confirmed it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -31,42 +30,17 @@ metadata:
     app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
-  - apiGroups: [""]
-    resources: [configmaps]
-    resourceNames: [weave-net]
-    verbs: [get, update, patch, delete]
-  # In a large cluster, each node confirms with a ConfigMap of its own.
-  - apiGroups: [""]
-    resources: [configmaps]
-    verbs: [create, list]
-  # Confirms the request where no agent can write.
-  - apiGroups: [apps]
-    resources: [daemonsets/status]
-    resourceNames: [weave-net]
-    verbs: [patch]
-  # The pods of web.viewer must end while the network still exists.
-  - apiGroups: [apps]
-    resources: [statefulsets]
-    resourceNames: [weave-net-viewer]
-    verbs: [delete]
-  # So must those that `helm test` has left.
-  - apiGroups: [apps]
-    resources: [daemonsets]
-    resourceNames: [weave-net-test]
-    verbs: [delete]
-  - apiGroups: [""]
-    resources: [pods]
-    resourceNames: [weave-net-test]
-    verbs: [delete]
-  # Finds the nodes that run an agent.
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [list]
-  # Finds out whether Helm has started the Job.
-  - apiGroups: [batch]
-    resources: [jobs]
-    resourceNames: [weave-net-uninstall]
-    verbs: [get]
+  # The viewer and the pods of `helm test` must end while the pod network exists.
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [weave-net-viewer], verbs: [delete]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net-test], verbs: [delete]}
+  - {apiGroups: [""], resources: [pods], resourceNames: [weave-net-test], verbs: [delete]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net], verbs: [get]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net], verbs: [delete]}
+  # The Job ends the agents, and wakes the DaemonSet that cleans the nodes.
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net, weave-net-sleeve], verbs: [delete]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [weave-net-settings], verbs: [delete]}
+  - {apiGroups: [apps], resources: [daemonsets], resourceNames: [weave-net-uninstall], verbs: [get, patch]}
 ---
 # Source: weave-net/templates/uninstall.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -92,15 +66,15 @@ metadata:
     name: weave-net
     app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
-  # The Job stays for an hour. Its log names the nodes that did not clean up.
 spec:
   suspend: true
   # The 31st of February, in case a tool resumes all CronJobs.
   schedule: "0 0 31 2 *"
   jobTemplate:
     spec:
+      # The Job stays for an hour. Its log names the nodes that are not clean.
       ttlSecondsAfterFinished: 3600
-      backoffLimit: 2
+      backoffLimit: 0
       activeDeadlineSeconds: 240
       template:
         metadata:
@@ -123,27 +97,19 @@ spec:
             - {key: node-role.kubernetes.io/control-plane, operator: Exists}
             - {key: CriticalAddonsOnly, operator: Exists}
             - {key: "weave-net.io/not-ready", operator: Exists}
-          securityContext:
-            seccompProfile: {type: RuntimeDefault}
-            runAsUser: 56786
-            runAsGroup: 56786
-            runAsNonRoot: true
-            fsGroup: 56780
+          securityContext: {seccompProfile: {type: RuntimeDefault}, runAsUser: 56786, runAsGroup: 56786, runAsNonRoot: true, fsGroup: 56780}
           containers:
             - name: uninstall
               image: "docker.io/library/weave-net:0.5.0-dev"
               imagePullPolicy: IfNotPresent
-              command: [python3, -m, weave_gossip.kubernetes.uninstall]
-              args: [kube-system, weave-net, "name=weave-net"]
+              command: [python3, -m, weave_installer.jobs.uninstall]
+              args: [all, "kube-system", weave-net]
               env:
-                - {name: WEAVE_UNINSTALL_JOB, value: weave-net-uninstall}
+                - {name: JOB_UID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']"}}}
                 - {name: IMAGE, value: "docker.io/library/weave-net:0.5.0-dev"}
                 - {name: CLEANUP_COMMAND, value: "kubectl weave cleanup --image=$(IMAGE)"}
               resources: {requests: {cpu: 10m, memory: 32Mi}}
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
+              securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
               volumeMounts:
                 - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
           volumes:

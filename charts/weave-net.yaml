@@ -171,7 +171,7 @@ metadata:
     app.kubernetes.io/version: "0.5.0-dev"
     app.kubernetes.io/managed-by: kubectl
 rules:
-  # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
+  # Shared by all nodes: the first division of the range, and fences of removed peers.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [weave-net]
@@ -181,7 +181,7 @@ rules:
     resources: [configmaps]
     resourceNames: [weave-net-settings]
     verbs: [list, watch]
-  # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
+  # An agent that stops looks whether another one follows.
   - apiGroups: [apps]
     resources: [daemonsets]
     resourceNames: [weave-net]
@@ -189,10 +189,6 @@ rules:
   # RBAC cannot limit `create` to a name. The ValidatingAdmissionPolicy does.
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [create]
-  # Reports a request to uninstall that is not confirmed.
-  - apiGroups: [""]
-    resources: [events]
     verbs: [create]
 ---
 # Source: weave-net/templates/rbac.yaml
@@ -267,6 +263,84 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weave-secret}
 subjects:
   - {kind: ServiceAccount, name: weave-secret, namespace: kube-system}
+---
+# Source: weave-net/templates/cleanup.yaml
+# This DaemonSet has no pods until the Job of weave-net-uninstall.yaml wakes it. They then clean the nodes with the values of this install.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: weave-net-uninstall
+  namespace: kube-system
+  labels:
+    name: weave-net
+    app.kubernetes.io/version: "0.5.0-dev"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  selector:
+    matchLabels: {app: weave-net-uninstall}
+  template:
+    metadata:
+      labels: {app: weave-net-uninstall}
+      annotations:
+        container.apparmor.security.beta.kubernetes.io/clean: unconfined
+    spec:
+      hostNetwork: true
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 1
+      nodeSelector:
+        kubernetes.io/os: linux
+        weave-net.io/no-node: "true"
+      tolerations:
+      - operator: Exists
+      securityContext:
+        appArmorProfile:
+          type: Unconfined
+        seLinuxOptions:
+          type: spc_t
+        seccompProfile:
+          type: RuntimeDefault
+      initContainers:
+        - name: clean
+          image: "docker.io/library/weave-net:0.5.0-dev"
+          imagePullPolicy: IfNotPresent
+          command: [/usr/libexec/weave/cleanup]
+          env:
+            - {name: WEAVE_BASE_PORT, value: "6783"}
+            - {name: INSTALLED, valueFrom: {configMapKeyRef: {name: weave-net-settings, key: staging, optional: true}}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          # NET_ADMIN: devices, routes, nftables, sysctls. SYS_ADMIN: eBPF. DAC_OVERRIDE: the folders of all services.
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              add:
+              - NET_ADMIN
+              - SYS_ADMIN
+              - DAC_OVERRIDE
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+            runAsUser: 0
+          volumeMounts:
+            - {name: run, mountPath: /run/weave}
+            - {name: state, mountPath: /var/lib/weave}
+            - {name: cni-conf, mountPath: /etc/cni/net.d}
+            - {name: cni-bin, mountPath: /opt/cni/bin}
+            - {name: proc-sys-net, mountPath: /host/proc/sys/net}
+      containers:
+        - name: done
+          image: "docker.io/library/weave-net:0.5.0-dev"
+          imagePullPolicy: IfNotPresent
+          command: [sleep, infinity]
+          # With the port of the agent, the scheduler waits until that has ended.
+          ports:
+            - {containerPort: 6783, hostPort: 6783, protocol: TCP}
+          securityContext: {runAsNonRoot: true, allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+      volumes:
+        - {name: run, hostPath: {path: /run/weave, type: DirectoryOrCreate}}
+        - {name: state, hostPath: {path: /var/lib/weave, type: DirectoryOrCreate}}
+        - {name: cni-conf, hostPath: {path: "/etc/cni/net.d", type: DirectoryOrCreate}}
+        - {name: cni-bin, hostPath: {path: "/opt/cni/bin", type: DirectoryOrCreate}}
+        - {name: proc-sys-net, hostPath: {path: /proc/sys/net, type: DirectoryOrCreate}}
 ---
 # Source: weave-net/templates/daemonset.yaml
 apiVersion: apps/v1
@@ -681,7 +755,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes refuses to change the pod of a Job, so another pod needs another name.
-  name: weave-secret-41808d7b
+  name: weave-secret-e8827ab2
   namespace: kube-system
   labels:
     name: weave-net
@@ -757,7 +831,7 @@ spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [nodes, nodes/status, configmaps, events]}
-      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets/status]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets]}
   matchConditions:
     - name: our-accounts
       expression: request.userInfo.username in ['system:serviceaccount:kube-system:weave-net', 'system:serviceaccount:kube-system:weave-net-uninstall']
@@ -768,6 +842,7 @@ spec:
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
     - {name: isNode, expression: request.resource.resource == 'nodes'}
     - {name: isConfigMap, expression: request.resource.resource == 'configmaps'}
+    - {name: isDaemonSet, expression: request.resource.resource == 'daemonsets'}
     # The object after the request, and before it. The rules name what may differ, so they also cover future fields.
     - {name: new, expression: dyn(object)}
     - {name: old, expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)"}
@@ -781,7 +856,7 @@ spec:
     - message: of the metadata, only the annotations weave-net.io/* of a Node may change
       reason: Forbidden
       expression: >-
-        request.operation == 'CREATE' ||
+        request.operation == 'CREATE' || variables.isDaemonSet ||
         [variables.new.?metadata.orValue({}), variables.old.?metadata.orValue({})].all(side, side.all(key,
         (key in ['managedFields', 'resourceVersion'] || (variables.isNode && key in ['annotations', 'labels'])) ||
         variables.new.?metadata[?key] == variables.old.?metadata[?key])) &&
@@ -834,21 +909,33 @@ spec:
         (key in ['apiVersion', 'kind', 'metadata', 'data']) ||
         variables.new[?key] == variables.old[?key])) &&
         (request.operation != 'CREATE' || !has(variables.new.metadata.finalizers))
-    - message: only the ConfigMap weave-net, without an owner, and this node's receipt of an uninstall may be created
+    - message: only the ConfigMap weave-net, without an owner, may be created
       reason: Forbidden
       expression: >-
         !variables.isConfigMap || request.operation != 'CREATE' ||
-        (variables.new.metadata.name == 'weave-net' ? !has(variables.new.metadata.ownerReferences) :
-        variables.new.metadata.name.matches('^weave-net-clean-[0-9a-f]{20}$') &&
-        variables.new.?data.orValue({}) == {'key': 'uninstalled/' + variables.node})
-    # Agents of earlier releases obey the key uninstall, also with an escaped letter, such as _75ninstall.
-    - message: an agent may not request an uninstall, confirm it for another node, or change the format
+        (variables.new.metadata.name == 'weave-net' && !has(variables.new.metadata.ownerReferences))
+    # A key can also be written with an escaped letter, such as _77eave.format.
+    - message: an agent may not change the format
       reason: Forbidden
       expression: >-
-        !variables.isConfigMap || !variables.isAgent ||
+        !variables.isConfigMap ||
         [variables.new.?data.orValue({}), variables.old.?data.orValue({})].all(side, side.all(key,
-        (key == 'uninstalled_2f' + variables.node || !key.matches('^uninstall|^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')) ||
+        (!key.matches('^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')) ||
         variables.new.?data[?key] == variables.old.?data[?key]))
+    # The pods of the DaemonSet that the uninstall wakes run as root.
+    - message: of a DaemonSet's spec, only the nodeSelector may change
+      reason: Forbidden
+      expression: >-
+        !variables.isDaemonSet ||
+        [variables.new.?spec.orValue({}), variables.old.?spec.orValue({})].all(side, side.all(key,
+        (key == 'template') ||
+        variables.new.?spec[?key] == variables.old.?spec[?key])) &&
+        [variables.new.?spec.?template.orValue({}), variables.old.?spec.?template.orValue({})].all(side, side.all(key,
+        (key == 'spec') ||
+        variables.new.?spec.?template[?key] == variables.old.?spec.?template[?key])) &&
+        [variables.new.?spec.?template.?spec.orValue({}), variables.old.?spec.?template.?spec.orValue({})].all(side, side.all(key,
+        (key == 'nodeSelector') ||
+        variables.new.?spec.?template.?spec[?key] == variables.old.?spec.?template.?spec[?key]))
 ---
 # Source: weave-net/templates/admission.yaml
 apiVersion: admissionregistration.k8s.io/v1

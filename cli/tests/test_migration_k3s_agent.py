@@ -69,7 +69,6 @@ async def agent(server, monkeypatch):
                 "n1",
                 "",
                 may_finish=True,
-                is_uninstalled=bool,
                 from_k3s=True,
             )
             task = asyncio.create_task(sidecar.run())

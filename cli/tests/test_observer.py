@@ -17,7 +17,7 @@ async def test_gossip_is_asked_less_often_while_all_is_well(monkeypatch, tmp_pat
         return reasons.get(service, ""), ""
 
     monkeypatch.setattr(observer, "_readiness", readiness)
-    seen = observer.Observer(None, tmp_path, lambda _: None)
+    seen = observer.Observer(None, lambda _: None)
     task = asyncio.create_task(seen.follow_readiness())
 
     await asyncio.sleep(59)

@@ -136,7 +136,7 @@ async def test_sidecar_logs_the_root_cause_and_writes_it_as_an_event(
         return [item for path, item in server.objects.items() if path.startswith(EVENTS)]
 
     with Node(held_back.run_dir) as node:
-        watching = observer.Observer(node, held_back.run_dir, lambda _: None)
+        watching = observer.Observer(node, lambda _: None)
         task = asyncio.create_task(watching.tell_story(Events(server.client(), "n1").tell))
         await eventually(written)
         await cancel_until_done(task)

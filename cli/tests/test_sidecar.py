@@ -90,7 +90,7 @@ async def test_agent_leaves_the_key_that_the_next_one_knows(server, following):
     spec = {"template": {"spec": {"containers": [{"name": "weave", "env": env}]}}}
     await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {"spec": spec})
 
-    await Scheduling(server.client(), "n1", "ns", key=FIRST["key"]).hand_over(is_uninstalled=False)
+    await Scheduling(server.client(), "n1", "ns", key=FIRST["key"]).hand_over()
 
     assert server.objects[NODE]["spec"]["taints"] == [following]
 
@@ -118,20 +118,14 @@ def test_key_that_is_invalid_or_belongs_to_kubernetes_is_refused(key):
 
 
 @pytest.mark.parametrize("before", [[], [OURS]])
-@pytest.mark.parametrize(
-    ("container", "is_uninstalled", "left"),
-    [("weave", False, [OURS]), ("weave", True, []), ("cni-shim", False, []), (None, False, [])],
-    ids=["update", "uninstall", "rollback", "deleted"],
-)
-async def test_taint_stays_only_for_an_agent_that_removes_it(
-    server, before, container, is_uninstalled, left
-):
+@pytest.mark.parametrize(("container", "left"), [("weave", [OURS]), (None, [])])
+async def test_taint_stays_only_for_an_agent_that_removes_it(server, before, container, left):
     await server.put(NODE, {"spec": {"taints": before}})
     if container:
         spec = {"template": {"spec": {"containers": [{"name": container}]}}}
         await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {"spec": spec})
 
-    await Scheduling(server.client(), "n1", "ns").hand_over(is_uninstalled=is_uninstalled)
+    await Scheduling(server.client(), "n1", "ns").hand_over()
 
     assert server.objects[NODE]["spec"]["taints"] == left
 
@@ -154,7 +148,7 @@ async def test_node_on_the_old_network_gets_no_taint(server, is_migrating, label
     await server.put("/apis/apps/v1/namespaces/ns/daemonsets/next", {"spec": spec})
     scheduling = Scheduling(server.client(), "n1", "ns", "next", is_migrating=is_migrating)
 
-    await scheduling.hand_over(is_uninstalled=False)
+    await scheduling.hand_over()
 
     assert server.objects[NODE]["spec"]["taints"] == left
 
@@ -167,20 +161,6 @@ async def test_node_of_another_network_loses_the_taint_and_an_undecided_one_keep
     scheduling = Scheduling(server.client(), "n1", "ns", owns_node=lambda: owns_node)
     await server.put(scheduling.daemon_set, AGENTS)
 
-    await scheduling.hand_over(is_uninstalled=False)
-
-    assert server.objects[NODE]["spec"]["taints"] == taints
-
-
-@pytest.mark.parametrize(
-    ("status", "year", "taints"), [("True", 2000, []), ("False", 2999, []), ("False", 2000, [OURS])]
-)
-async def test_no_taint_is_added_after_an_uninstall_has_begun(server, status, year, taints):
-    await server.put(NODE, {"spec": {"taints": []}})
-    scheduling = Scheduling(server.client(), "n1", "ns")
-    sign = {"type": "WeaveUninstall", "status": status, "lastTransitionTime": f"{year}-01-01"}
-    await server.put(scheduling.daemon_set, AGENTS | {"status": {"conditions": [sign]}})
-
-    await scheduling.hand_over(is_uninstalled=False)
+    await scheduling.hand_over()
 
     assert server.objects[NODE]["spec"]["taints"] == taints

@@ -93,5 +93,5 @@ def test_applying_the_folder_of_a_build_starts_no_uninstall(tmp_path):
 
     items = [i for path in tmp_path.rglob("*.yaml") for i in yaml.safe_load_all(path.read_text())]
 
-    [item] = (i for i in items if "weave_gossip.kubernetes.uninstall" in str(i))
+    [item] = (i for i in items if "weave_installer.jobs.uninstall" in str(i))
     assert (item["kind"], item["spec"].get("suspend")) == ("CronJob", True)

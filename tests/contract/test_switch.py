@@ -72,7 +72,6 @@ class Agent:
             "n1",
             AGENTS,
             may_finish=not old,
-            is_uninstalled=bool,
         )
         self.task = asyncio.create_task(self.sidecar.run())
 

@@ -14,7 +14,6 @@ from weave_cli.web.model import Problem
 from weave_cni_shim.core.conflist import render
 from weave_cni_shim.host.migration import SwitchedConflist
 from weave_gossip.config import Config
-from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_installer.ranges import keeper
@@ -179,10 +178,8 @@ def files(folder):
 
 
 async def of_kubernetes(folder):
-    store, of_identity, demand = FakeStore(), FakeStore(), receipts.demand_for("u")
+    store, of_identity = FakeStore(), FakeStore()
     async with FakeApiServer(folder).running() as server:
-        await receipts.write(server.client(), MAPS, "weave-net", demand, "uninstalled/n1")
-        [receipt] = server.objects.values()
         other = node("b", "10.99.0.2")
         other["status"]["addresses"].append({"type": "ExternalIP", "address": "203.0.113.2"})
         await server.put("/api/v1/nodes/a", node("a", "127.0.0.1"))
@@ -190,9 +187,7 @@ async def of_kubernetes(folder):
         await Membership(server.client(), "a", 6783, store).start()
         await server.put("/api/v1/namespaces/kube-system", {"metadata": {"uid": "uid-system"}})
         await Identity(server.client(), of_identity).start(30)
-    metadata = {key: receipt["metadata"][key] for key in ("name", "labels", "ownerReferences")}
     return {
         "nodes": {key: value.decode() for key, value in (await store.load()).items()},
         "cluster": {key: value.decode() for key, value in (await of_identity.load()).items()},
-        "receipt": {"demand": demand.decode(), "object": receipt | {"metadata": metadata}},
     }

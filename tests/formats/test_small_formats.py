@@ -11,7 +11,6 @@ from tests.formats import small_formats as given
 from tests.formats.recorded import SAMPLES, each_sample
 from weave_cli.launch import adoption, settings
 from weave_cni_shim.core import other_entries
-from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.identity import Identity
 from weave_gossip.kubernetes.membership import Membership
 from weave_installer.ranges import keeper, objections
@@ -146,17 +145,6 @@ def test_values_of_coordination_are_read(sample):
     assert prefixes(texts[keeper.FORMER_KEY]) == given.OLD_RANGES
     registered = bytes.fromhex(returns[fence_book.overflow_of(given.PEER)])
     assert fence_book.life_of(registered, given.PEER) == 1
-
-
-@of_each_release
-async def test_receipt_is_read(sample, tmp_path):
-    receipt = sample["small"]["receipt"]
-    async with FakeApiServer(tmp_path).running() as server:
-        await server.client().request("POST", given.MAPS, receipt["object"])
-
-        found = await receipts.read(server.client(), given.MAPS, receipt["demand"].encode())
-
-    assert found == ["uninstalled/n1"]
 
 
 @of_each_release

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.timeout(300)
 
 SYSTEM = "--namespace=kube-system"
 RIGHTS = "serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings"
-UNINSTALL, CLEANUP = "weave-net-uninstall", "weave-net-cleanup"
+CLEANUP = "weave-net-cleanup"
 ACCOUNT = "/run/secrets/kubernetes.io/serviceaccount"
 CONTROLLERS = "job,ttl-after-finished,garbagecollector"
 
@@ -83,7 +83,7 @@ class Release:
 
     def left(self):
         names = self.kubectl("get", RIGHTS, "--output=name").split()
-        return {each.partition(".")[0] for each in names if each.endswith((UNINSTALL, CLEANUP))}
+        return {each.partition(".")[0] for each in names if each.endswith(CLEANUP)}
 
     def wait_until_left(self, *kinds):
         wait_until(lambda: self.left() == {*kinds}, 30, state=self.left)
@@ -140,7 +140,7 @@ class Release:
 
     def reach_cleanup(self, *options):
         helm = self.uninstall(*options)
-        self.run(f"{UNINSTALL}-expiry", UNINSTALL, f"{CLEANUP}-expiry")
+        self.run(f"{CLEANUP}-expiry")
         return helm, self.pod_of(CLEANUP)
 
     def assert_uninstall_works(self):
@@ -155,30 +155,15 @@ def test_job_that_never_starts_leaves_nothing(release):
     assert release.uninstall("--timeout=3s").wait(60)
 
     assert not release.left()
-    release.assert_uninstall_works()
 
 
 def test_cleanup_that_never_starts_leaves_nothing(release):
     helm = release.uninstall("--timeout=15s")
-    release.run(f"{UNINSTALL}-expiry", UNINSTALL)
     release.pod_of(f"{CLEANUP}-expiry")
     release.hasten(f"{CLEANUP}-expiry", "activeDeadlineSeconds")
 
     assert helm.wait(60)
     assert not release.left()
-
-
-def test_account_of_an_interrupted_uninstall_expires(release):
-    helm = release.uninstall()
-    release.run(f"{UNINSTALL}-expiry")
-    release.pod_of(UNINSTALL)
-    helm.kill()
-    release.hasten(UNINSTALL, "activeDeadlineSeconds")
-
-    release.hasten(f"{UNINSTALL}-expiry", "ttlSecondsAfterFinished")
-
-    release.wait_until_left()
-    release.assert_uninstall_works()
 
 
 def test_cleanup_that_fails_gives_up_its_rights(release):

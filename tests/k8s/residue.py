@@ -15,8 +15,7 @@ KINDS = (
     "clusterroles,clusterrolebindings,cronjobs,validatingadmissionpolicies,"
     "validatingadmissionpolicybindings"
 )
-# The hooks of Helm stay, so that their logs can be read after the uninstall
-# (charts/weave-net/README.md).
+# The Job of an uninstall without Helm stays for an hour, with its log.
 KEPT = ("job.batch/weave-net-uninstall", "pod/weave-net-uninstall-")
 # Those that tests create.
 SECRETS = ("nodes", "page", "state")
@@ -30,6 +29,7 @@ LOOKS = {
     "firewall": ("sh", "-c", "nft list ruleset 2>&1 | grep -i weave | grep -v CNI- || true"),
     "rules": ("sh", "-c", "ip rule list pref 6784; ip -6 rule list pref 6784"),
     "routes": ("sh", "-c", "ip route show table all proto 84; ip -6 route show table all proto 84"),
+    "sysctls": ("sh", "-c", "grep -x 3 /proc/sys/net/ipv4/ipfrag_time || true"),
     "pod namespaces": ("sh", "-c", "ls /run/netns"),
 }
 

@@ -1,74 +1,76 @@
 {{/*
-The account of an uninstall hook, as one hook that cannot outlast a failure. The arguments are the context, the
-account's name, the hook's annotations, and the YAML documents of the account, its roles and their bindings.
+The account of Helm's uninstall, as one hook that cannot outlast a failure. The arguments are the context, the
+account's name and the hook's annotations.
 
 After a failure, Helm before 3.19 deletes only the hook that has failed, and an interrupted Helm deletes none. So a
 short Job becomes the owner of the account, and Kubernetes deletes both when the time to live is over. That Job is in
 one List with the account, so every Helm deletes the account if no pod can start.
 */}}
-{{- define "weave-net.expiringAccount" -}}
+{{- define "weave-net.hookAccount" -}}
+{{- $top := index . 0 }}
 {{- $name := index . 1 }}
-{{- $hook := index . 2 }}
-{{- $documents := index . 3 }}
-{{- $rbac := list "rbac.authorization.k8s.io" }}
-{{- with index . 0 }}
+{{- $hook := index . 2 -}}
 apiVersion: v1
 kind: List
 metadata:
   name: {{ $name }}
   annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 4 }}
 items:
-  {{- range splitList "\n---\n" $documents }}
-  {{- $item := fromYaml . }}
-  {{- if eq $item.kind "Role" }}
-  {{- $account := dict "apiGroups" (list "") "resources" (list "serviceaccounts") "resourceNames" (list $name) "verbs" (list "patch") }}
-  {{- $role := dict "apiGroups" $rbac "resources" (list "roles" "rolebindings") "resourceNames" (list $name) "verbs" (list "patch") }}
-  {{- $_ := set $item "rules" (concat $item.rules (list $account $role)) }}
-  {{- end }}
-  - {{ toYaml $item | nindent 4 | trim }}
+  - apiVersion: v1
+    kind: ServiceAccount
+    metadata:
+      name: {{ $name }}
+      namespace: {{ $top.Release.Namespace }}
+      labels: {{- include "weave-net.labels" $top | nindent 8 }}
+      annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-4") $hook) | nindent 8 }}
+    automountServiceAccountToken: false
+  {{- range $kind := list "Role" "ClusterRole" }}
+  - apiVersion: rbac.authorization.k8s.io/v1
+    kind: {{ $kind }}
+    metadata:
+      name: {{ $name }}
+      {{- if eq $kind "Role" }}
+      namespace: {{ $top.Release.Namespace }}
+      {{- end }}
+      labels: {{- include "weave-net.labels" $top | nindent 8 }}
+      annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-4") $hook) | nindent 8 }}
+    rules:
+      {{- if eq $kind "Role" }}
+      {{- include "weave-net.uninstallRules" $top.Values.name | nindent 6 }}
+      - {apiGroups: [apps], resources: [daemonsets], resourceNames: [{{ $name }}], verbs: [get, delete]}
+      # The first Job becomes the owner of this account, and the last one ends it.
+      - {apiGroups: [""], resources: [serviceaccounts], resourceNames: [{{ $name }}], verbs: [patch]}
+      - {apiGroups: [rbac.authorization.k8s.io], resources: [roles, rolebindings], resourceNames: [{{ $name }}], verbs: [patch]}
+      - {apiGroups: [batch], resources: [jobs], resourceNames: [{{ $name }}-expiry], verbs: [delete]}
+      {{- else }}
+      - {apiGroups: [""], resources: [nodes], verbs: [get, list, patch]}
+      - {apiGroups: [""], resources: [nodes/status], verbs: [patch]}
+      - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [{{ $name }}], verbs: [patch]}
+      - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterrolebindings], resourceNames: [{{ $name }}], verbs: [get, delete]}
+      {{- end }}
+  - apiVersion: rbac.authorization.k8s.io/v1
+    kind: {{ $kind }}Binding
+    metadata:
+      name: {{ $name }}
+      {{- if eq $kind "Role" }}
+      namespace: {{ $top.Release.Namespace }}
+      {{- end }}
+      labels: {{- include "weave-net.labels" $top | nindent 8 }}
+      annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-3") $hook) | nindent 8 }}
+    roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ $name }}}
+    subjects:
+      - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ $top.Release.Namespace }}}
   {{- end }}
   - apiVersion: batch/v1
     kind: Job
     metadata:
       name: {{ $name }}-expiry
-      namespace: {{ .Release.Namespace }}
-      labels: {{- include "weave-net.labels" . | nindent 8 }}
-      annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-1") $hook) | nindent 8 }}
+      namespace: {{ $top.Release.Namespace }}
+      labels: {{- include "weave-net.labels" $top | nindent 8 }}
+      annotations: {{- toYaml (merge (dict "helm.sh/hook-weight" "-2") $hook) | nindent 8 }}
     spec:
       # Longer than the deadline of the Job that uses the account.
       ttlSecondsAfterFinished: 300
       backoffLimit: 2
-      activeDeadlineSeconds: 240
-      template:
-        metadata:
-          labels: {app.kubernetes.io/component: expiry}
-        spec:
-          restartPolicy: Never
-          hostNetwork: true
-          serviceAccountName: {{ $name }}
-          automountServiceAccountToken: false
-          nodeSelector: {{- toYaml .Values.nodeSelector | nindent 12 }}
-          tolerations: {{- include "weave-net.tolerationsOfJob" . | trim | nindent 12 }}
-          {{- with include "weave-net.pullSecrets" . }}
-          {{- . | trim | nindent 10 }}
-          {{- end }}
-          securityContext: {seccompProfile: {type: RuntimeDefault}, runAsUser: 56786, runAsGroup: 56786, runAsNonRoot: true, fsGroup: 56780}
-          containers:
-            - name: expiry
-              image: {{ include "weave-net.image" . | quote }}
-              imagePullPolicy: {{ .Values.image.pullPolicy }}
-              command: [python3, -m, weave_installer.jobs.hook_account]
-              args: [{{ .Release.Namespace | quote }}, {{ $name }}]
-              env:
-                - {name: JOB_UID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']"}}}
-                {{- with include "weave-net.apiServerEnv" . }}
-                {{- . | trim | nindent 16 }}
-                {{- end }}
-              resources: {requests: {cpu: 10m, memory: 32Mi}}
-              securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-              volumeMounts:
-                - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
-          volumes:
-            {{- include "weave-net.tokenVolume" . | nindent 12 }}
-{{- end }}
+      {{- include "weave-net.uninstallJob" (list $top "prepare" $name) | nindent 6 }}
 {{- end }}

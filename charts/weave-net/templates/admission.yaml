@@ -14,7 +14,7 @@ spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [nodes, nodes/status, configmaps, events]}
-      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets/status]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [daemonsets]}
   matchConditions:
     - name: our-accounts
       expression: request.userInfo.username in ['{{ $account }}', '{{ $account }}-uninstall']
@@ -25,6 +25,7 @@ spec:
       expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
     - {name: isNode, expression: request.resource.resource == 'nodes'}
     - {name: isConfigMap, expression: request.resource.resource == 'configmaps'}
+    - {name: isDaemonSet, expression: request.resource.resource == 'daemonsets'}
     # The object after the request, and before it. The rules name what may differ, so they also cover future fields.
     - {name: new, expression: dyn(object)}
     - {name: old, expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject)"}
@@ -38,7 +39,7 @@ spec:
     - message: of the metadata, only the annotations weave-net.io/* of a Node may change
       reason: Forbidden
       expression: >-
-        request.operation == 'CREATE' ||
+        request.operation == 'CREATE' || variables.isDaemonSet ||
         {{- include "weave-net.onlyChanges" (list ".?metadata" "key in ['managedFields', 'resourceVersion'] || (variables.isNode && key in ['annotations', 'labels'])") | nindent 8 }} &&
         {{- include "weave-net.onlyChanges" (list ".?metadata.?annotations" "key.startsWith('weave-net.io/')") | nindent 8 }}
     # The uninstall removes the label of a migration.
@@ -79,19 +80,25 @@ spec:
         !variables.isConfigMap ||
         {{- include "weave-net.onlyChanges" (list "" "key in ['apiVersion', 'kind', 'metadata', 'data']") | nindent 8 }} &&
         (request.operation != 'CREATE' || !has(variables.new.metadata.finalizers))
-    - message: only the ConfigMap {{ .Values.name }}, without an owner, and this node's receipt of an uninstall may be created
+    - message: only the ConfigMap {{ .Values.name }}, without an owner, may be created
       reason: Forbidden
       expression: >-
         !variables.isConfigMap || request.operation != 'CREATE' ||
-        (variables.new.metadata.name == '{{ .Values.name }}' ? !has(variables.new.metadata.ownerReferences) :
-        variables.new.metadata.name.matches('^{{ .Values.name }}-clean-[0-9a-f]{20}$') &&
-        variables.new.?data.orValue({}) == {'key': 'uninstalled/' + variables.node})
-    # Agents of earlier releases obey the key uninstall, also with an escaped letter, such as _75ninstall.
-    - message: an agent may not request an uninstall, confirm it for another node, or change the format
+        (variables.new.metadata.name == '{{ .Values.name }}' && !has(variables.new.metadata.ownerReferences))
+    # A key can also be written with an escaped letter, such as _77eave.format.
+    - message: an agent may not change the format
       reason: Forbidden
       expression: >-
-        !variables.isConfigMap || !variables.isAgent ||
-        {{- include "weave-net.onlyChanges" (list ".?data" "key == 'uninstalled_2f' + variables.node || !key.matches('^uninstall|^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')") | nindent 8 }}
+        !variables.isConfigMap ||
+        {{- include "weave-net.onlyChanges" (list ".?data" "!key.matches('^weave[.]format$|_([46][1-9a-f]|[57][0-9a])')") | nindent 8 }}
+    # The pods of the DaemonSet that the uninstall wakes run as root.
+    - message: of a DaemonSet's spec, only the nodeSelector may change
+      reason: Forbidden
+      expression: >-
+        !variables.isDaemonSet ||
+        {{- include "weave-net.onlyChanges" (list ".?spec" "key == 'template'") | nindent 8 }} &&
+        {{- include "weave-net.onlyChanges" (list ".?spec.?template" "key == 'spec'") | nindent 8 }} &&
+        {{- include "weave-net.onlyChanges" (list ".?spec.?template.?spec" "key == 'nodeSelector'") | nindent 8 }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

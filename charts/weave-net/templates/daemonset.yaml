@@ -99,10 +99,6 @@ spec:
             - always
             - --save
             - ""
-          lifecycle:
-            preStop:
-              # An uninstall also removes the state of Redis. The services create the marker file.
-              exec: {command: [sh, -c, "[ ! -e /run/weave/uninstalled ] || rm -rf /var/lib/weave/redis/*"]}
           startupProbe:
             exec: {command: [redis-cli, -s, /run/weave/redis/redis.sock, ping]}
             periodSeconds: 1

@@ -75,7 +75,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "weave-net.labels" . | nindent 4 }}
 rules:
-  # Shared by all nodes: the first division of the range, fences of removed peers, the request to uninstall.
+  # Shared by all nodes: the first division of the range, and fences of removed peers.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ .Values.name }}]
@@ -85,7 +85,7 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ .Values.name }}-settings]
     verbs: [list, watch]
-  # An agent that stops looks whether another one follows. A condition in the status confirms an uninstall.
+  # An agent that stops looks whether another one follows.
   - apiGroups: [apps]
     resources: [daemonsets]
     resourceNames: [{{ .Values.name }}]
@@ -93,10 +93,6 @@ rules:
   # RBAC cannot limit `create` to a name. The ValidatingAdmissionPolicy does.
   - apiGroups: [""]
     resources: [configmaps]
-    verbs: [create]
-  # Reports a request to uninstall that is not confirmed.
-  - apiGroups: [""]
-    resources: [events]
     verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -156,4 +152,6 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Values.name }}-taints}
 subjects:
   - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}
+  {{- if include "weave-net.uninstallsByJob" . }}
   - {kind: ServiceAccount, name: {{ .Values.name }}-uninstall, namespace: {{ .Release.Namespace }}}
+  {{- end }}

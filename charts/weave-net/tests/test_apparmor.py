@@ -33,11 +33,16 @@ def profile(pod):
     return pod["spec"]["securityContext"].get("appArmorProfile")
 
 
-def test_only_agent_and_sleeve_are_unconfined():
+def test_only_agent_sleeve_and_cleaners_are_unconfined():
     found = pods(render(ALL, "--kube-version=1.30.0"))
 
     unconfined = {name for name, pod in found.items() if profile(pod) or annotated(pod)}
-    assert unconfined == {"weave-net", "weave-net-sleeve"}
+    assert unconfined == {
+        "weave-net",
+        "weave-net-sleeve",
+        "weave-net-uninstall",
+        "weave-net-cleanup",
+    }
     assert all(profile(found[name]) == UNCONFINED for name in unconfined)
 
 

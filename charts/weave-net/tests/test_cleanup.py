@@ -21,8 +21,8 @@ OWN_VALUES = {
 }
 
 
-def test_output_for_kubectl_has_no_pod_that_cleans_a_node():
-    assert [each for each in render() if each["metadata"]["name"] == NAME] == []
+def test_output_for_kubectl_has_no_hook_that_cleans_a_node():
+    assert NAME not in str(render({}, "--set=alwaysRenderHooks=false"))
 
 
 async def test_all_objects_are_hooks_and_the_job_comes_last(server, present, tmp_path):
@@ -34,13 +34,12 @@ async def test_all_objects_are_hooks_and_the_job_comes_last(server, present, tmp
     assert all(int(each["helm.sh/hook-weight"]) < 0 for each in notes.values())
 
 
-@pytest.mark.parametrize("name", [NAME, "weave-net-uninstall"])
-async def test_account_expires_after_the_deadline_of_its_job(server, present, tmp_path, name):
+async def test_account_expires_after_the_deadline_of_its_job(server, present, tmp_path):
     """tests/k8s/hook_accounts.py runs the Jobs."""
     items = await upgraded(server, tmp_path, {})
 
-    expiry, job = (one(items, "Job", each)["spec"] for each in (f"{name}-expiry", name))
-    assert expiry["template"]["spec"]["serviceAccountName"] == name
+    expiry, job = (one(items, "Job", each)["spec"] for each in (f"{NAME}-expiry", NAME))
+    assert expiry["template"]["spec"]["serviceAccountName"] == NAME
     assert expiry["ttlSecondsAfterFinished"] > job["activeDeadlineSeconds"]
 
 

@@ -255,7 +255,7 @@ def test_each_pod_can_pull_the_image() -> None:
         if item["kind"] in ("DaemonSet", "Job", "Pod")
     ]
 
-    assert len(specs) == 5
+    assert len(specs) == 8
     assert all(spec["imagePullSecrets"] == [{"name": "registry"}] for spec in specs)
 
 

@@ -56,7 +56,6 @@ def test_account_can_change_only_one_configmap() -> None:
         "configmaps weave-net-settings": "list watch",
         "configmaps": "create",
         "daemonsets weave-net": "get",
-        "events": "create",
     }
 
 

@@ -12,7 +12,7 @@ def test_key_reaches_the_agent_the_tolerations_and_the_admission_policy():
     items = render({"kubernetes": {"notReadyTaint": KEY}, "tolerations": []})
 
     agent = one(items, "DaemonSet")["spec"]["template"]["spec"]
-    job = one(items, "Job", "weave-net-uninstall")["spec"]["template"]["spec"]
+    job = one(items, "Job", "weave-net-cleanup")["spec"]["template"]["spec"]
     (weave,) = (each for each in agent["containers"] if each["name"] == "weave")
     rules = one(items, "ValidatingAdmissionPolicy")["spec"]["validations"]
     adding, removing = (

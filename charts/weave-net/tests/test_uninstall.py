@@ -1,70 +1,62 @@
-"""templates/uninstall.yaml."""
+"""The uninstall without Helm: templates/uninstall.yaml, and the DaemonSet that its Job wakes."""
 
-from __future__ import annotations
+import pytest
 
-from tests.k8s.rendering import one, render
+from tests.k8s.rendering import environment, one, render
+from weave_installer.jobs.removal import NO_NODE
 
 NAME = "weave-net-uninstall"
+MANIFEST = "--api-versions=weave-net.io/uninstall"
 
 
-def test_uninstall_runs_before_the_release_is_deleted() -> None:
-    job = one(render(), "Job", NAME)
-
-    assert job["metadata"]["annotations"]["helm.sh/hook"] == "pre-delete"
-    pod = job["spec"]["template"]["spec"]
-    assert pod["hostNetwork"] is True
-    assert pod["containers"][0]["args"] == ["kube-system", "weave-net", "name=weave-net"]
+def pod_of(item):
+    return item["spec"]["template"]["spec"]
 
 
-def test_pod_of_the_job_is_not_selected_as_an_agent() -> None:
-    labels = one(render(), "Job", NAME)["spec"]["template"]["metadata"]["labels"]
+def test_job_is_only_in_its_manifest_and_is_no_agent():
+    template = one(render({}, MANIFEST), "CronJob", NAME)["spec"]["jobTemplate"]["spec"]["template"]
 
-    assert labels.get("name") != "weave-net"
-
-
-def test_account_of_the_job_is_created_before_it_and_deleted_with_it() -> None:
-    items = render()
-    kinds = ("ServiceAccount", "Role", "RoleBinding", "Job")
-    annotations = [one(items, kind, NAME)["metadata"]["annotations"] for kind in kinds]
-
-    weights = [int(item["helm.sh/hook-weight"]) for item in annotations]
-    assert weights == sorted(weights)
-    assert weights[-2] < weights[-1]
-    assert {item["helm.sh/hook-delete-policy"] for item in annotations[:-1]} == {
-        "before-hook-creation,hook-succeeded,hook-failed"
-    }
+    assert template["spec"]["hostNetwork"] is True
+    assert template["spec"]["containers"][0]["args"] == ["all", "kube-system", "weave-net"]
+    assert "name" not in template["metadata"]["labels"]
+    assert [each["kind"] for each in render() if each["metadata"]["name"] == NAME] == ["DaemonSet"]
 
 
-def test_log_of_the_job_stays_for_an_hour() -> None:
-    job = one(render(), "Job", NAME)
+def test_job_can_create_nothing_and_change_only_our_objects():
+    rules = one(render({}, MANIFEST), "Role", NAME)["rules"]
 
-    assert job["metadata"]["annotations"]["helm.sh/hook-delete-policy"] == "before-hook-creation"
-    assert job["spec"]["ttlSecondsAfterFinished"] == 3600
-
-
-def test_job_has_only_the_necessary_verbs() -> None:
-    verbs = {
-        (rule["resources"][0], *rule.get("resourceNames", [])): rule["verbs"]
-        for rule in one(render(), "Role", NAME)["rules"]
-    }
-
-    assert verbs == {
-        ("configmaps", "weave-net"): ["get", "update", "patch", "delete"],
-        ("configmaps",): ["create", "list"],
-        ("daemonsets/status", "weave-net"): ["patch"],
-        ("statefulsets", "weave-net-viewer"): ["delete"],
-        ("daemonsets", "weave-net-test"): ["delete"],
-        ("pods", "weave-net-test"): ["delete"],
-        ("pods",): ["list"],
-        ("jobs", NAME): ["get"],
-    }
+    assert {verb for rule in rules for verb in rule["verbs"]} == {"get", "list", "delete", "patch"}
+    assert [rule["verbs"] for rule in rules if "resourceNames" not in rule] == [["list"]]
+    assert [rule["resourceNames"] for rule in rules if "patch" in rule["verbs"]] == [[NAME]]
 
 
-def test_job_does_not_wait_for_a_node_that_does_not_answer() -> None:
+@pytest.mark.parametrize("selector", [{"pool": "a"}, None])
+def test_idle_daemon_set_has_the_pods_of_the_hook_with_the_values_of_the_install(selector):
+    items = render({"cni": {"confDir": "/etc/other"}, "nodeSelector": selector})
+    idle, of_hook = (pod_of(one(items, "DaemonSet", each)) for each in (NAME, "weave-net-cleanup"))
+
+    assert idle["nodeSelector"].pop(NO_NODE) == "true"
+    assert idle == of_hook
+    assert idle["nodeSelector"] == (pod_of(one(items, "DaemonSet"))["nodeSelector"] or {})
+    assert "/etc/other" in str(idle["volumes"])
+
+
+def test_only_a_shared_redis_gets_a_container_that_deletes_keys():
+    def steps(redis):
+        items = render({"store": {"type": "redis", "redis": redis}})
+        return pod_of(one(items, "DaemonSet", NAME))["initContainers"]
+
+    clean, keys = steps({"url": "redis://db.example.com"})
+
+    assert steps({}) == [clean]
+    assert environment(keys)["WEAVE_STORE_URL"] == "redis://db.example.com"
+
+
+def test_job_does_not_wait_for_a_node_that_does_not_answer():
     """Its taint is `node.kubernetes.io/unreachable`, and a toleration without a key means all."""
     items = render({"tolerations": [{"operator": "Exists"}, {"key": "gpu", "operator": "Exists"}]})
     pods = (
-        one(items, "Job", NAME)["spec"]["template"]["spec"],
+        pod_of(one(items, "Job", "weave-net-cleanup")),
         one(items, "Pod", "weave-net-test")["spec"],
     )
 

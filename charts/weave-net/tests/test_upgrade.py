@@ -339,7 +339,8 @@ async def test_uninstall_after_a_failure_keeps_the_network(
 
     items = await upgraded(server, tmp_path, {}, *options)
 
-    assert ("pre-delete" in str(items)) is cleans
+    assert ("post-delete" in str(items)) is cleans
+    assert ("weave-net.io/no-node" in str(items)) is not cleans
     assert ("resource-policy" in str(one(items, "Secret", NAME))) is not cleans
 
 

@@ -87,7 +87,7 @@ CNI_SHIM = Service(
     "cni",
     0,
     CNI_ID,
-    (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID),
+    (IPAM_ID, ROUTER_ID, NPC_ID),
     ("net_admin",),
 )
 

@@ -17,7 +17,6 @@ from weave_kubernetes.testing.api_server import node
 from weave_model.errors import StartError
 from weave_model.prefix import Family
 from weave_runtime.filesystem import cluster_ranges
-from weave_runtime.lifecycle import removal
 from weave_runtime.problems import problem_file
 from weave_runtime.store import former_state
 from weave_runtime.tasks.cancelling import cancel_until_done
@@ -196,8 +195,7 @@ async def test_new_node_waits_until_a_lost_record_is_back(server, tmp_path):
     keeping = asyncio.create_task(running.keep_record())
 
     assert joined(await joining) == OLD
-    removal.mark(tmp_path)
-    await keeping
+    await cancel_until_done(keeping)
 
 
 def served_pod(address, since=LATER, reason=WORKS, served_since=LATER, message=SERVED_MESSAGE):
@@ -367,18 +365,6 @@ async def test_waiting_node_of_a_large_cluster_soon_sees_that_the_pods_are_gone(
 
     await eventually(lambda: not cluster_ranges.read(tmp_path).served_pods)
     await cancel_until_done(following)
-
-
-async def test_uninstall_leaves_neither_record_nor_file(server, tmp_path):
-    running = agent(server, tmp_path)
-    await running.start(prefixes(OLD), ())
-
-    removal.mark(tmp_path)
-    await running.keep_record()
-    running.close()
-
-    assert RECORD not in server.objects
-    assert not cluster_ranges.path(tmp_path).exists()
 
 
 async def test_damaged_record_is_named(server, tmp_path):

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import Any, cast
 
-import pytest
-
 from weave_ipam.codec import fence_book
 from weave_ipam.core.values.documents import Fence, Registration
 from weave_ipam.core.values.effects import ProposeGenesis, ReadFence, RecordHoldings, WriteFence
@@ -73,16 +71,10 @@ class Inputs:
         pass
 
 
-@pytest.mark.parametrize("is_uninstalled", [False, True])
-async def test_lost_records_are_written_again_but_not_after_an_uninstall(
-    *, is_uninstalled: bool
-) -> None:
-    """The uninstall deletes the records while the services still run."""
+async def test_lost_records_are_written_again() -> None:
     gossip, inputs, genesis = Gossip(), Inputs(), Genesis((ME,))
     ring: Table[Family, RingView] = Table()
-    runner = EffectRunner(
-        cast("Owner", inputs), cast("GossipClient", gossip), ring, lambda: is_uninstalled
-    )
+    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), ring)
 
     runner.perform(ProposeGenesis(Family.IPV4, genesis))
     runner.perform(WriteFence(Fence(OTHER, Epoch(1), ME), FIRST))
@@ -95,8 +87,8 @@ async def test_lost_records_are_written_again_but_not_after_an_uninstall(
 
     for key in (genesis_key(Family.IPV4), fence_book.key_of(OTHER), fence_book.RETURNS):
         revision, _ = gossip.shared.get(key)
-        assert revision == (0 if is_uninstalled else 1)
-    assert inputs.agreed == ([] if is_uninstalled else [genesis])
+        assert revision == 1
+    assert inputs.agreed == [genesis]
 
 
 async def test_peer_without_a_fence_learns_its_registered_life() -> None:

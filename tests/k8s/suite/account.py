@@ -7,8 +7,8 @@ import urllib.request
 
 import pytest
 
-from tests.k8s.agents import CHART, agents, log, wait_ready
-from tests.k8s.cluster import FOLDER, HOST, ROOT, TOKEN, ClusterError, wait
+from tests.k8s.agents import CHART, agents, wait_ready
+from tests.k8s.cluster import FOLDER, HOST, ROOT, TOKEN, ClusterError
 
 SYSTEM = ("-n", "kube-system")
 OWN, OTHER = "/api/v1/nodes/node1", "/api/v1/nodes/node2"
@@ -18,7 +18,6 @@ AGENTS = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
 OURS = {"key": "weave-net.io/not-ready", "effect": "NoSchedule"}
 FOREIGN = {"key": "example.com/kept", "effect": "PreferNoSchedule"}
 OWNERS = [{"apiVersion": "v1", "kind": "Namespace", "name": "gone", "uid": "u"}]
-RECEIPT = "weave-net-clean-" + "0" * 20
 
 
 def metadata(**fields):
@@ -43,11 +42,6 @@ ALLOWED = {
     "our condition": (f"{OWN}/status", condition("NetworkUnavailable", "False", message="new")),
     "a key": (SHARED, {"data": {"ipam_2freturns": "9:"}}),
     "many keys": (SHARED, {"data": {f"k{n}": "1:" + "A" * 960 for n in range(1000)}}),
-    "its confirmation": (SHARED, {"data": {"uninstalled_2fnode1": "1:"}}),
-    "its receipt": (
-        MAPS,
-        configmap(RECEIPT, {"data": {"key": "uninstalled/node1"}}, ownerReferences=OWNERS),
-    ),
 }
 # The last item is a part of the refusal.
 FORBIDDEN = {
@@ -84,17 +78,13 @@ FORBIDDEN = {
     "new one with an owner": (MAPS, configmap("weave-net", ownerReferences=OWNERS), "be created"),
     "new immutable one": (MAPS, configmap("weave-net", {"immutable": True}), "changeable"),
     "new one with a finalizer": (MAPS, configmap("weave-net", finalizers=["a.b/c"]), "deletable"),
-    "foreign receipt": (MAPS, configmap(RECEIPT, {"data": {"key": "uninstalled/b"}}), "be created"),
     "immutable": (SHARED, {"immutable": True}, "changeable"),
-    "binary data": (SHARED, {"binaryData": {"uninstall": "eA=="}}, "changeable"),
+    "binary data": (SHARED, {"binaryData": {"a": "eA=="}}, "changeable"),
     "owner of the ConfigMap": (SHARED, metadata(ownerReferences=OWNERS), "metadata"),
     "label of the ConfigMap": (SHARED, metadata(labels={"a": "b"}), "metadata"),
-    "uninstall": (SHARED, {"data": {"uninstall": "1:eA=="}}, "an uninstall"),
-    "escaped uninstall": (SHARED, {"data": {"_75ninstall": "1:eA=="}}, "an uninstall"),
-    "foreign confirmation": (SHARED, {"data": {"uninstalled_2fnode2": "1:"}}, "another node"),
+    "escaped format": (SHARED, {"data": {"_77eave.format": "1:OSA5"}}, "the format"),
     "format": (SHARED, {"data": {"weave.format": "1:OSA5"}}, "the format"),
     "DaemonSet": (AGENTS, metadata(annotations={"a": "b"}), "cannot patch"),
-    "sign of an uninstall": (f"{AGENTS}/status", condition("Uninstall", "True"), "cannot patch"),
 }
 
 
@@ -119,6 +109,29 @@ def refusal(headers, path, body):
 
 def bearer(token):
     return {"Authorization": f"Bearer {token.strip()}"}
+
+
+AS_UNINSTALL_JOB = bearer(TOKEN) | {
+    "Impersonate-User": "system:serviceaccount:kube-system:weave-net-uninstall",
+    "Impersonate-Extra-authentication.kubernetes.io%2fnode-name": "node2",
+}
+
+
+def assert_uninstall_job_is_limited():
+    """It may take our marks off Nodes, and wake its DaemonSet. The manifests must be applied."""
+
+    def pods(spec):
+        return f"{AGENTS}-uninstall", {"spec": {"template": {"spec": spec}}}
+
+    assert refusal(AS_UNINSTALL_JOB, *ALLOWED["our condition"]) == ""
+    assert refusal(AS_UNINSTALL_JOB, *pods({"nodeSelector": {"a": "b"}})) == ""
+    other_image = {"initContainers": [{"name": "clean", "image": "other"}]}
+    assert "only the nodeSelector" in refusal(AS_UNINSTALL_JOB, *pods(other_image))
+    for what in ("eviction elsewhere", "our taint elsewhere"):
+        assert "be added" in refusal(AS_UNINSTALL_JOB, *FORBIDDEN[what][:2])
+    for what in ("cordon", "capacity"):
+        path, body, reason = FORBIDDEN[what]
+        assert reason in refusal(AS_UNINSTALL_JOB, path, body)
 
 
 @pytest.fixture(scope="module")
@@ -158,31 +171,8 @@ def test_token_without_a_node_may_write_nothing(cluster, agent):
         assert "pod on a node" in refusal(token, path, body)
 
 
-def test_uninstall_job_may_only_take_our_marks_off_nodes(agent):
-    job = bearer(TOKEN) | {
-        "Impersonate-User": "system:serviceaccount:kube-system:weave-net-uninstall",
-        "Impersonate-Extra-authentication.kubernetes.io%2fnode-name": "node2",
-    }
-
-    assert refusal(job, *ALLOWED["our condition"]) == ""
-    assert "be added" in refusal(job, *ALLOWED["our taint"])
-    for path, body, reason in FORBIDDEN.values():
-        if path.startswith(OWN):
-            assert reason in refusal(job, path, body)
-
-
-def test_key_alone_gives_only_a_warning(cluster, agent):
-    events = "get", "events", *SYSTEM, "--field-selector=reason=WeaveUninstallIgnored"
-
-    cluster.patch(SHARED, {"data": {"uninstall": "1:eA=="}})
-
-    try:
-        for node in cluster.nodes:
-            wait("it warns", lambda n=node: "nothing is uninstalled" in log(cluster, n, "gossip"))
-        wait("an Event tells it", lambda: "nothing is uninstalled" in cluster.kubectl(*events))
-        assert not any("uninstall:" in log(cluster, node, "cni-shim") for node in cluster.nodes)
-    finally:
-        cluster.patch(SHARED, {"data": {"uninstall": None}})
+def test_uninstall_job_has_no_rights_with_helm(agent):
+    assert "cannot patch" in refusal(AS_UNINSTALL_JOB, *ALLOWED["our condition"])
 
 
 def test_upgrade_refuses_a_selector_that_no_node_matches(cluster, agent):

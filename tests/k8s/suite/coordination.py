@@ -12,7 +12,7 @@ import pytest
 
 from tests.k8s import figures, lone_api_server
 from tests.waiting import wait_until
-from weave_gossip.kubernetes import configmap, receipts, uninstall
+from weave_gossip.kubernetes import configmap
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_ipam.codec import fence_book
 from weave_ipam.core.ring.own_life import READ_AGAIN_S
@@ -26,7 +26,7 @@ from weave_model.peer import PeerName
 from weave_runtime.rpc.coordination import RevisionConflictError
 from weave_runtime.rpc.watch import Table
 from weave_runtime.tasks.cancelling import cancel_until_done
-from weave_runtime.testing.waiting import eventually, first_result
+from weave_runtime.testing.waiting import eventually
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 ROLES = {"today": "get,list,watch,create,update,patch", "former": "get,list,watch,create,update"}
@@ -181,31 +181,6 @@ async def test_5000_registrations_fit_beside_all_fences(place, length):
     assert len(await peer.record(1)) == 5000
     size = await place.client().get(f"{MAPS}/{place.name}", len)
     figures.note(f"ConfigMap of 5,000 nodes, names of {length}", f"{size >> 10} KiB")
-
-
-@pytest.mark.parametrize(
-    ("place", "count"), [("fake", 30), ("real", 30), nightly("real", 5000)], indirect=["place"]
-)
-async def test_large_uninstall_takes_one_write_of_each_node(place, count, monkeypatch, caplog):
-    nodes = [f"{number:0253}" for number in range(count)]
-    found = dict.fromkeys([*nodes, "former"], True)
-    monkeypatch.setattr(uninstall, "_agents", lambda *_: asyncio.sleep(0, found))
-    monkeypatch.setattr(uninstall, "PATIENCE_S", 500)
-    hook = asyncio.create_task(uninstall.uninstall(place.client(""), "default", place.name, "a=b"))
-    agent, former = place.agent(), place.agent()
-    await first_result(lambda: agent.get(uninstall.KEY))
-    # Like an earlier release it writes a key, because it has not read the demand.
-    await former.compare_and_swap(receipts.DONE_PREFIX + "former", 0, b"clean")
-    place.sent.clear()
-
-    for node in (nodes[0], *nodes):
-        assert not hook.done()
-        await agent.compare_and_swap(receipts.DONE_PREFIX + node, 0, b"clean")
-
-    assert await hook == 0
-    assert "has not cleaned up" not in caplog.text
-    # With the patch, the Job takes its sign off the DaemonSet.
-    assert (place.sent["POST"], place.sent["PATCH"], place.sent["PUT"]) == (count + 1, 1, 0)
 
 
 @both

@@ -9,7 +9,7 @@ from tests.k8s.agents import CHART, agents, install, tainted_nodes, wait_ready
 from tests.k8s.cluster import ROOT, ClusterError, wait
 from tests.k8s.plugin import SYSTEM, plugin
 from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
-from tests.k8s.suite.uninstall import MANIFEST
+from tests.k8s.suite.uninstall import MANIFEST, run_job_as_documented, uninstall_as_documented
 from tests.k8s.workload import IMAGE, deploy, failures, remove, running
 
 pytestmark = pytest.mark.usefixtures("clean_cluster")
@@ -58,8 +58,10 @@ def test_release_whose_image_is_missing_is_removed_as_documented(cluster):
     wait("one node has lost its agent", lambda: "ErrImageNeverPull" in str(agents(cluster)))
     assert tainted_nodes(cluster)
 
-    cluster.helm("uninstall", "weave-net", "--no-hooks")
+    with pytest.raises(ClusterError):
+        cluster.helm("uninstall", "weave-net", "--timeout=15s")
 
+    assert "weave-net" not in cluster.helm("list", "--all")
     clean_up(cluster, f"--image={IMAGE}")
 
 
@@ -97,3 +99,25 @@ def test_manifest_that_was_only_deleted_is_cleaned_with_one_command(cluster):
     cluster.kubectl("delete", "secret", *SYSTEM, "weave-net-mesh")
 
     clean_up(cluster, f"--image={IMAGE}")
+
+
+def test_rendered_chart_with_own_values_is_cleaned_also_by_a_second_job(cluster):
+    """The manifest of the uninstall has the default values, as with Argo CD."""
+    values = "--set=encryption=on,fastPath=auto,web.enabled=true,web.viewer=true"
+    rendered = cluster.helm("template", "weave-net", str(ROOT / CHART), values)
+    cluster.kubectl("apply", "-f", "-", stdin=rendered)
+    wait_ready(cluster)
+    cluster.kubectl("rollout", "status", *SYSTEM, "statefulset/weave-net-viewer")
+    down = cluster.nodes[2]
+    cluster.power_off(down)
+    wait("its agent counts as not ready", lambda: "is down" in plugin(cluster, "status")[1], 90)
+
+    told, _ = run_job_as_documented(cluster)
+    assert re.findall(r"(?m)^\s+(node\d): ", told) == [down.name]
+    cluster.power_on(down, images="pause.tar")
+
+    def repeat():
+        uninstall_as_documented(cluster)
+        cluster.kubectl("delete", "--ignore-not-found", "-f", "-", stdin=rendered)
+
+    clean_uninstall(cluster, repeat)

@@ -45,8 +45,6 @@ def test_plain_manifest_works_with_the_commands_of_its_header(cluster, tmp_path)
     manifest = str(tmp_path / "weave-net.yaml")
     wait("no agent is left", lambda: not cluster.get("pods", *SYSTEM, "-lname=weave-net")["items"])
 
-    # Helm's uninstall leaves its Job for an hour, with the log.
-    cluster.kubectl(*SYSTEM, "delete", "job", "weave-net-uninstall", "--ignore-not-found")
     run_header("weave-net.yaml")
     wait_ready(cluster, timeout_s=240)
     deploy(cluster, "plain", 3)

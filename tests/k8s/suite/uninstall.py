@@ -13,11 +13,11 @@ from tests.k8s.cluster import ROOT, Cluster, wait
 from tests.k8s.first_contacts import crash_router, free_router_port
 from tests.k8s.plugin import plugin
 from tests.k8s.residue import clean_helm_uninstall, clean_uninstall
+from tests.k8s.suite.account import assert_uninstall_job_is_limited
 from tests.k8s.suite.disruption import lossless
 from tests.k8s.workload import Counting, deploy, failures, remove, running
 
 MANIFEST = ROOT / "charts" / "weave-net.yaml"
-UNINSTALL = ROOT / "charts" / "weave-net-uninstall.yaml"
 
 
 def test_uninstall_leaves_nothing_although_one_router_crashes(cluster: Cluster) -> None:
@@ -34,9 +34,6 @@ def test_uninstall_leaves_nothing_although_one_router_crashes(cluster: Cluster) 
     finally:
         free_router_port(broken)
 
-    # The agents of the other nodes have cleaned up by themselves.
-    told = cluster.kubectl("logs", "-n", "kube-system", "job/weave-net-uninstall")
-    assert set(re.findall(r"node\d", told)) == {broken.name}
     figures.note("helm uninstall", f"{seconds:.1f} s")
 
 
@@ -54,7 +51,9 @@ def test_helm_takes_over_the_install_of_a_manifest(cluster):
         lossless("Helm takes over a manifest", traffic.result())
 
     assert cluster.get(*secret)["data"] == before
-    kinds = "serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings,cronjobs"
+    kinds = (
+        "serviceaccounts,roles,rolebindings,clusterroles,clusterrolebindings,cronjobs,daemonsets"
+    )
     assert cluster.get(kinds, "-A", "-l", "app.kubernetes.io/managed-by=kubectl")["items"] == []
     # Helm can also remove what kubectl has set.
     values = "--set=networkPolicy.enabled=false,maxUnavailable=100%"
@@ -82,20 +81,26 @@ def test_plain_manifest_installs_and_uninstalls(cluster: Cluster) -> None:
     assert cluster.get(*secret)["data"] == before
     assert running(cluster, "plain") == pods
     assert failures(cluster, pods, pods, "ping", "fetch") == []
+    assert_uninstall_job_is_limited()
     remove(cluster, "plain")
 
-    def uninstall() -> None:
-        name = "weave-net-uninstall"
-        cluster.kubectl("delete", "job", name, "-n", "kube-system")
-        cluster.kubectl("apply", "-f", str(UNINSTALL))
-        cluster.kubectl("create", "job", name, "-n", "kube-system", f"--from=cronjob/{name}")
-        job = ["-n", "kube-system", "job/weave-net-uninstall", "--timeout=110s"]
-        cluster.kubectl("wait", "--for=condition=complete", *job)
-        assert "not cleaned up" not in cluster.kubectl("logs", *job[:3])
-        cluster.kubectl("delete", "--ignore-not-found", "-f", str(UNINSTALL), "-f", str(MANIFEST))
-        cluster.kubectl("delete", *secret)
+    clean_uninstall(cluster, lambda: uninstall_as_documented(cluster))
 
-    clean_uninstall(cluster, uninstall)
+
+def run_job_as_documented(cluster):
+    """Returns the log of the Job, and the remaining commands."""
+    section = (ROOT / "docs/upgrade.md").read_text().partition("### Without Helm")[2]
+    block = re.search(r"```sh\n(.*?)```", section, re.DOTALL)[1]
+    block = re.sub(r"\S+\.yaml", lambda name: str(MANIFEST.parent / name[0]), block)
+    commands = [shlex.split(line)[1:] for line in block.splitlines()]
+    return [cluster.kubectl(*words) for words in commands[:5]][-1], commands[5:]
+
+
+def uninstall_as_documented(cluster):
+    told, others = run_job_as_documented(cluster)
+    assert told == "All nodes are clean.\n"
+    for words in others:
+        cluster.kubectl(*words)
 
 
 def _take_over_as_documented(cluster):
@@ -114,8 +119,9 @@ def _apply_rendered_chart_again(cluster):
         cluster.kubectl("delete", "jobs", "-n", "kube-system", "-l", "name=weave-net")
         rendered = cluster.helm("template", "weave-net", str(ROOT / CHART), *options)
         cluster.kubectl("apply", "-f", "-", stdin=rendered)
-        jobs = ["jobs", "--all", "-n", "kube-system", "--timeout=110s"]
-        cluster.kubectl("wait", "--for=condition=complete", *jobs)
-    told = cluster.kubectl("logs", "-n", "kube-system", "job/weave-net-uninstall")
-    assert "nothing is uninstalled" in told
+    job = "job/weave-net-cleanup", "-n", "kube-system", "--timeout=110s"
+    cluster.kubectl("wait", "--for=condition=complete", *job)
+    told = cluster.kubectl("logs", "-n", "kube-system", "job/weave-net-cleanup")
+    assert "still installed" in told
+    cluster.kubectl("delete", "job", "-n", "kube-system", "weave-net-cleanup")
     wait_ready(cluster)

@@ -5,12 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import sys
 import time
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
+from tests.lab.egress.egress_lab import EGRESS, RANGES
+from tests.lab.fast_path.test_fast_path import ON
 from tests.lab.pods.nameless import nameless_process
 from tests.waiting import wait_until
 from weave_lab import Lab, LabSpec, Node, services, traffic
@@ -34,7 +37,8 @@ _DUMPS = {
     "nftables": ["nft", "-j", "list", "ruleset"],
 }
 _SWITCHES = "cd /proc/sys/net && grep -rs '' ipv4/conf ipv6/conf ipv4/neigh ipv6/neigh; true"
-_HOST_SWITCHES = "cd /proc/sys/net && grep -s '' ipv4/* ipv6/*; true"
+_HOST_SWITCHES = "cd /proc/sys/net && grep -s '' ipv4/* ipv6/* netfilter/*_{frag6,tcp}_*; true"
+LATE_RESETS = "net.netfilter.nf_conntrack_tcp_ignore_invalid_rst"
 
 
 def dump(node: Node) -> dict[str, Any]:
@@ -91,7 +95,7 @@ def switches(node: Node) -> dict[str, str]:
     lines = [
         line
         for script in (_SWITCHES, _HOST_SWITCHES)
-        for line in node.exec(["sh", "-c", script]).stdout.splitlines()
+        for line in node.exec(["bash", "-c", script]).stdout.splitlines()
     ]
     pairs = (line.partition(":") for line in lines)
     return {f"net.{name.replace('/', '.')}": value for name, _, value in pairs}
@@ -190,3 +194,29 @@ def test_node_can_be_installed_again(lab: Lab) -> None:
     pod = node.add_pod("again")
 
     assert traffic.unreachable_pairs([pod, lab.node("n2").pod("far")]) == []
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_cleanup_without_services_leaves_only_forwarding(end):
+    """These are the commands of images/cleanup."""
+    spec = LabSpec(f"t-cleanup-{os.getpid()}", 2, RANGES, ON | {"WEAVE_EGRESS": EGRESS})
+    with Lab.create(spec) as lab:
+        node = lab.node("n1")
+        foreign_things(node)
+        node.exec(["sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"])
+        node.exec(["sysctl", "-qw", "net.ipv6.conf.eth0.accept_ra=2"])
+        settle(node)
+        before, switches_before = dump(node), switches(node)
+        lab.start()
+        pods = [node.add_pod("pay-1"), lab.node("n2").add_pod("far")]
+        wait_until(lambda: not traffic.unreachable_pairs(pods), 20)
+        wait_until(lambda: switches(node)[LATE_RESETS] == "1", 20)
+        getattr(node, end)()
+
+        files = node.exec(["weave", "reset", "--files", "--force"])
+        kernel = node.exec([sys.executable, "-m", "weave_router.cleanup"])
+
+        assert (files.returncode, kernel.returncode) == (0, 0), files.stderr + kernel.stdout
+        # The runtime removes the namespace of a pod.
+        assert [each for each in differences(before, dump(node)) if "pay-1" not in each] == []
+        assert differences({"switches": switches_before}, {"switches": switches(node)}) == []

@@ -64,13 +64,14 @@ def run(kubectl: Kubectl, options: argparse.Namespace) -> int:
 
 
 def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
-    """The same as in the chart's templates/cleanup.yaml."""
+    """The same as in the chart's templates/_cleanup.tpl."""
     name = f"{options.name}-cleanup"
     folders = {
         "run": ("/run/weave", "/run/weave"),
         "state": ("/var/lib/weave", "/var/lib/weave"),
         "cni-conf": (options.conf_dir, "/etc/cni/net.d"),
         "cni-bin": (options.bin_dir, "/opt/cni/bin"),
+        "proc-sys-net": ("/proc/sys/net", "/host/proc/sys/net"),
     }
     if options.k3s:
         for key, path in ("k3s-cni-bin", "data/cni"), ("k3s-cni-conf", "agent/etc/cni/net.d"):

@@ -90,14 +90,13 @@ async def run(config: Config) -> int:
         owns_node=lambda: not config.preflight or preflight.owns_node(config.run_dir),
     )
     with Node(config.run_dir) as node:
-        observer = Observer(node, config.run_dir, scheduling.keep_pods_away)
+        observer = Observer(node, scheduling.keep_pods_away)
         migration = Migration(
             api,
             node,
             config.kube_node,
             scheduling.daemon_set,
             may_finish=not config.migration_from,
-            is_uninstalled=lambda: observer.is_uninstalled,
             from_k3s=config.migration_k3s,
         )
         async with HttpServer(config.http_addr, ready=lambda: observer.why_not_ready):
@@ -110,7 +109,7 @@ async def run(config: Config) -> int:
             await supervisor.stopped()
             await supervisor.close()
     if not supervisor.has_failed:
-        await scheduling.hand_over(is_uninstalled=observer.is_uninstalled)
+        await scheduling.hand_over()
     return int(supervisor.has_failed)
 
 

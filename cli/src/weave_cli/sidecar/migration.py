@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any, NamedTuple, cast
 
@@ -74,7 +74,6 @@ class Migration:
         agents: str,
         *,
         may_finish: bool,
-        is_uninstalled: Callable[[], bool],
         from_k3s: bool = False,
     ) -> None:
         self._from_k3s = from_k3s
@@ -84,7 +83,6 @@ class Migration:
         self._node = node
         self._agents = agents
         self._may_finish = may_finish
-        self._is_uninstalled = is_uninstalled
         self._own: _Marks | None = None
         self._changed = asyncio.Event()
         self._pause_s = PERIOD_S
@@ -97,7 +95,7 @@ class Migration:
         pauses = Pauses(PERIOD_S, 2 * PERIOD_S)
         advancing = Retried("continue the migration")
         try:
-            while not self._is_uninstalled():
+            while True:
                 self._changed.clear()
                 self._pause_s = PERIOD_S
                 try:
@@ -228,15 +226,14 @@ class Migration:
         return "; ".join(filter(None, [*done.left, state.refusal]))
 
     async def _annotate(self, own: _Marks, text: str) -> None:
-        if text != own.annotation and not self._is_uninstalled():
+        if text != own.annotation:
             await self._patch(ANNOTATION, text)
             log.info("migration: %s", text or "finished")
 
     async def _patch(self, annotation: str, text: str) -> None:
-        if not self._is_uninstalled():
-            patch = {"metadata": {"annotations": {annotation: text or None}}}
-            kind = "application/merge-patch+json"
-            await self._api.request("PATCH", f"{_NODES}/{self._node}", patch, kind=kind)
+        patch = {"metadata": {"annotations": {annotation: text or None}}}
+        kind = "application/merge-patch+json"
+        await self._api.request("PATCH", f"{_NODES}/{self._node}", patch, kind=kind)
 
     async def _step(self, step: cni_pb2.MigrationStep.ValueType) -> cni_pb2.MigrateResponse:
         state = await self._call("cni", "Migrate", cni_pb2.MigrateRequest(step=step))

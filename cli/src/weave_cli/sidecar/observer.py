@@ -6,14 +6,12 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from pathlib import Path
 
 from weave_cli.diagnosis.problem_list import problem_list
 from weave_cli.sidecar.story import Story
 from weave_cli.sources.answers import ask
 from weave_client import Node
 from weave_model.problem import Problem
-from weave_runtime.lifecycle import removal
 from weave_runtime.network.http_client import HttpError, fetch
 from weave_runtime.tasks.pulse import pulse, until_pulse_s
 from weave_runtime.tasks.retried import Retried
@@ -38,18 +36,12 @@ log = logging.getLogger(__name__)
 class Observer:
     """`keep_pods_away` is told whether ADDs fail."""
 
-    def __init__(self, node: Node, run_dir: Path, keep_pods_away: Callable[[bool], None]) -> None:
+    def __init__(self, node: Node, keep_pods_away: Callable[[bool], None]) -> None:
         self.why_not_ready = "starting"
         self._why_no_add = "starting"
         self._node = node
-        self._run_dir = run_dir
         self._keep_pods_away = keep_pods_away
         self._changed = asyncio.Event()
-
-    @property
-    def is_uninstalled(self) -> bool:
-        """Whether this node has removed its network in an uninstall."""
-        return removal.is_marked(self._run_dir)
 
     async def follow_readiness(self) -> None:
         """Runs until cancelled."""
@@ -68,7 +60,7 @@ class Observer:
             if not no_add:
                 patient_until = now() + _READY_S + _PATIENCE_S
             if not no_add or now() >= patient_until:
-                self._keep_pods_away(bool(no_add) and not self.is_uninstalled)
+                self._keep_pods_away(bool(no_add))
             reason = "; ".join(filter(None, [no_add, of_mesh]))
             if reason != self.why_not_ready and (not reason or now() - start > _START_S):
                 self._changed.set()
@@ -96,8 +88,7 @@ class Observer:
                 shown = problems if now() >= quiet_until else ()
                 for line in story.news(answers, self.why_not_ready, shown):
                     log.log(logging.WARNING if line.is_warning else logging.INFO, "%s", line.text)
-                if not self.is_uninstalled:
-                    await tell(problems, self._why_no_add)
+                await tell(problems, self._why_no_add)
 
 
 async def _readiness(service: str, port: int) -> tuple[str, str]:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 
 from weave_cli.sidecar.migration import uses_old_network
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import UNINSTALL_CONDITION, condition
 from weave_kubernetes.taints import NOT_READY, set_not_ready
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within
@@ -44,7 +42,6 @@ class Scheduling:
     ) -> None:
         """While `owns_node` returns None, the taint stays as it is."""
         self._owns_node = owns_node
-        self._started = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         self._key = key
         self._is_migrating = is_migrating
         self._api = api
@@ -81,43 +78,33 @@ class Scheduling:
                 updating.succeeded()
             await is_set_within(self._changed, pause_s)
 
-    async def hand_over(self, *, is_uninstalled: bool) -> None:
+    async def hand_over(self) -> None:
         """No pod can be added until the next agent runs, whose image may never arrive. So this one
-        leaves the taint, but only if the next one knows how to remove it, and with its key."""
+        leaves the taint, if there is a next one, and with its key."""
         try:
             async with asyncio.timeout(_HAND_OVER_S):
-                key = "" if is_uninstalled else await self._key_of_successor()
+                key = await self._key_of_successor()
                 await self._set(key or self._key, is_wanted=bool(key))
         except (ApiAway, ApiRefused, TimeoutError) as error:
             log.warning("the taint %s stays as it is: %s", self._key, str(error) or "no answer")
 
     async def _key_of_successor(self) -> str:
-        """Empty: there is none that removes a taint."""
+        """Empty: there is none."""
         try:
             agents = await self._api.request("GET", self.daemon_set)
         except ApiRefused:
-            # It is deleted, or the Role is that of a release without this container.
+            # It is deleted.
             return ""
         containers = {c["name"]: c for c in agents["spec"]["template"]["spec"]["containers"]}
-        if "weave" not in containers or "deletionTimestamp" in agents["metadata"]:
+        if "deletionTimestamp" in agents["metadata"]:
             return ""
         given = {each["name"]: each.get("value") for each in containers["weave"].get("env", ())}
         return given.get(_KEY_VARIABLE) or NOT_READY
 
-    async def _is_uninstalling(self) -> bool:
-        """The uninstall removes the taint while agents that could not clean up still run."""
-        try:
-            agents = await self._api.request("GET", self.daemon_set)
-        except ApiRefused:
-            return False
-        sign = condition(agents, UNINSTALL_CONDITION)
-        # A stored time has whole seconds, and sorts like its text.
-        return sign.get("status") == "True" or sign.get("lastTransitionTime", "") >= self._started
-
     async def _set(self, key: str, *, is_wanted: bool) -> None:
         if (is_ours := self._owns_node()) is None:
             return
-        is_wanted = is_wanted and is_ours and not await self._is_uninstalling()
+        is_wanted = is_wanted and is_ours
 
         def is_exempt(node: Object) -> bool:
             nonlocal is_wanted

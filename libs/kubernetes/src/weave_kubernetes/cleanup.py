@@ -1,4 +1,4 @@
-"""What the cleanup without agents reads and writes. The chart's Job and the plugin use it. No I/O.
+"""What an uninstall reads and writes. The chart's Job and the plugin use it. No I/O.
 
 A DaemonSet cleans the nodes in init containers, so a node is clean when these have succeeded. Its
 pod asks for the host port of the agent, so it never starts beside one.
@@ -31,9 +31,10 @@ def unclean(daemonset: Object, pods: Iterable[Object]) -> dict[str, str] | None:
     """The reason for each node that is not clean yet. None: not all nodes have got their pod."""
     status = daemonset.get("status") or {}
     own = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
-    if not status.get("observedGeneration") or len(own) < status["desiredNumberScheduled"]:
+    is_current = status.get("observedGeneration", 0) >= daemonset["metadata"].get("generation", 1)
+    if not is_current or len(own) < status["desiredNumberScheduled"]:
         return None
-    return {_node(pod): _why_not_ready(pod) for pod in own if not _is_clean(pod)}
+    return {_node(pod): _why_not_ready(pod) for pod in own if not is_clean(pod)}
 
 
 def patches(node: Object) -> Iterator[Patch]:
@@ -56,7 +57,8 @@ def patches(node: Object) -> Iterator[Patch]:
         yield Patch({"status": {"conditions": [removed]}}, "strategic", "status")
 
 
-def _is_clean(pod: Object) -> bool:
+def is_clean(pod: Object) -> bool:
+    """Returns whether this pod has cleaned its node."""
     states = (pod.get("status") or {}).get("initContainerStatuses") or ()
     ends = [each["state"].get("terminated", {}).get("exitCode") for each in states]
     return set(ends) == {0}

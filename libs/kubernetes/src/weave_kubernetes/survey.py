@@ -25,8 +25,6 @@ NODES = "/api/v1/nodes"
 WORKS = "WeaveIsUp"
 # So only this message shows that weave-net has reported.
 SERVED_MESSAGE = "weave-net serves this node"
-# In the status of our DaemonSet, from the start of an uninstall.
-UNINSTALL_CONDITION = "WeaveUninstall"
 SYSTEM = "/api/v1/namespaces/kube-system"
 # The label of the Nodes of the control plane.
 SERVERS = "node-role.kubernetes.io/control-plane"

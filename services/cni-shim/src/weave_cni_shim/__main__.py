@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
 
 from weave_cni_shim.config import Config
 from weave_cni_shim.readiness import preflight
-from weave_cni_shim.uninstall import remove_folders
 from weave_cni_shim.wiring import run
 from weave_runtime.configuration.config import load_or_exit
-from weave_runtime.lifecycle import process, removal
+from weave_runtime.lifecycle import process
 
 PROGRAM = "python -m weave_cni_shim"
 
@@ -24,12 +22,7 @@ async def _run(config: Config, supervisor: process.Supervisor) -> None:
 def main() -> int:
     """Runs the service and returns its exit status."""
     config = load_or_exit(Config, sys.argv[1:], os.environ, prog=PROGRAM)
-    status = process.run(_run, config, service="cni-shim", has_fast_loop=True)
-    if removal.is_marked(config.run_dir):
-        log = logging.getLogger(__name__)
-        for path in remove_folders(config.state_dir.parent):
-            log.warning("could not remove the state of this uninstalled service: %s", path)
-    return status
+    return process.run(_run, config, service="cni-shim", has_fast_loop=True)
 
 
 if __name__ == "__main__":

@@ -132,8 +132,7 @@ class Config(CommonOptions):
     )
     kube_node: str = option(
         "",
-        help="name of this Kubernetes Node; enables the uninstall through Coordination, "
-        "and STATUS never fails",
+        help="name of this Kubernetes Node; STATUS then never fails",
     )
     add_timeout: timedelta = option(
         timedelta(seconds=60),

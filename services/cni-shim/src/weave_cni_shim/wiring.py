@@ -36,7 +36,6 @@ from weave_cni_shim.requests.counters import Counters
 from weave_cni_shim.requests.exec_server import ExecServer
 from weave_cni_shim.requests.verbs import Verbs
 from weave_cni_shim.service.servicer import CniService
-from weave_cni_shim.uninstall import Uninstall
 from weave_model.errors import NotReady
 from weave_runtime.filesystem import host_files
 from weave_runtime.lifecycle.process import Supervisor
@@ -90,7 +89,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     conflist.rewrite(render(mtu=config.mtu, chain=chain.names))
     await asyncio.to_thread(shaping.remove_unused)
     async with AsyncExitStack() as stack:
-        # An uninstall or a reset removes the ports of pods without a DEL.
+        # A reset removes the ports of pods without a DEL.
         stack.callback(shaping.remove_unused)
         needed: dict[str, grpc.aio.Channel] = {}
 
@@ -147,19 +146,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             supervisor.start(
                 f"health of {name}", health.follow(channel, name, readiness.request_check)
             )
-        if config.kube_node:
-            gossip_channel = await stack.enter_async_context(
-                connect(config.run_dir / "gossip" / "api.sock")
-            )
-            uninstall = Uninstall(
-                gossip_channel,
-                needed["weave.router.v1.Router"],
-                node=config.kube_node,
-                bin_dir=config.bin_dir,
-                run_dir=config.run_dir,
-                withdraw=lambda: readiness.end("weave-net is uninstalled from this node"),
-            )
-            supervisor.start("uninstall", uninstall.run())
         supervisor.start("collector", collector.run(config.collect_interval))
         await stack.enter_async_context(server)
         await stack.enter_async_context(ExecServer(config.exec_socket, verbs))

@@ -54,7 +54,7 @@ from weave_gossip.state.stored_ranges import last_ranges, used_ranges, widened
 from weave_model.errors import StartError
 from weave_model.prefix import Prefix
 from weave_model.version import VERSION
-from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle import preflight
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer
@@ -91,7 +91,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.state_dir,
             owner=owner,
             own_format=STATE_FORMAT,
-            is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)
@@ -322,7 +321,6 @@ async def _egress_addresses(
         api = ApiClient.in_cluster(os.environ)
         stack.callback(api.close)
         setting = EgressSetting(api, config, addresses)
-        stack.callback(setting.close)
         await setting.follower.start()
         supervisor.start("chart values", setting.follower.run())
     return addresses

@@ -13,10 +13,9 @@ import pytest
 from weave_gossip.kubernetes import configmap
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination
 from weave_gossip.kubernetes.kept import KeptEntries
-from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes import follower
 from weave_kubernetes.testing.api_server import FakeApiServer
-from weave_runtime.rpc.coordination import UNINSTALL_KEY, CoordinationAwayError, Entry
+from weave_runtime.rpc.coordination import CoordinationAwayError, Entry
 from weave_runtime.rpc.watch import Synced
 from weave_runtime.store import Store, StoreError, open_store
 from weave_runtime.testing.waiting import eventually, first_result
@@ -155,16 +154,10 @@ async def test_entries_are_stored_later_when_the_store_failed(
     await agent.end()
 
 
-async def test_uninstall_deletes_stored_entries(
-    server: FakeApiServer, store: Store, boot_id: Path
-) -> None:
-    agent = Agent(server, KeptEntries(store, boot_id))
-    await agent.coordination.compare_and_swap("ipam/ring", 0, b"ring")
-    await agent.has_kept({"ipam/ring": RING})
+async def test_stored_request_to_uninstall_keeps_the_other_keys_readable(server):
+    data = {"uninstall": "yes", "ranges": "1:eA=="}
+    await server.put("/api/v1/namespaces/ns/configmaps/weave-net", {"data": data})
 
-    await server.put("/apis/apps/v1/namespaces/ns/daemonsets/weave-net", {})
-    await UninstallSign(server.client(), "ns", "weave-net").give(b"requested")
-    await agent.coordination.compare_and_swap(UNINSTALL_KEY, 0, b"requested")
+    entry = await ConfigMapCoordination(server.client(), "ns", "weave-net").get("ranges")
 
-    await agent.has_kept(None)
-    await agent.end()
+    assert entry == Entry(1, b"x")

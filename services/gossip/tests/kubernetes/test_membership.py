@@ -12,14 +12,14 @@ import pytest
 
 from weave_gossip.core.status import PeerView
 from weave_gossip.driver.views import Views
-from weave_gossip.kubernetes import membership, uninstall
+from weave_gossip.kubernetes import membership
 from weave_gossip.kubernetes.configmap import ConfigMapCoordination, decode_key, encode_key
 from weave_gossip.kubernetes.membership import DEPARTED_FOR_S, Membership, Start
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_runtime.store import Store, StoreError, open_store
-from weave_runtime.testing.waiting import eventually, first_result
+from weave_runtime.testing.waiting import eventually
 
 NODES = "/api/v1/nodes"
 SELF, OTHER = (PeerName(bytes([0, 0, 0, 0, 0, n])) for n in (1, 2))
@@ -192,31 +192,6 @@ def test_watchers_see_a_departed_peer_until_it_comes_back() -> None:
 
     assert departed
     assert not views.peers.items[OTHER].departed
-
-
-async def test_uninstall_waits_for_each_node_and_deletes_the_configmap(
-    server: FakeApiServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(uninstall, "_POLL_S", 0.01)
-    for name in ("n1", "n2"):
-        pod = {"spec": {"nodeName": name}, "status": {"phase": "Running"}}
-        await server.put(f"/api/v1/namespaces/ns/pods/{name}", pod)
-    agents = ConfigMapCoordination(server.client(), "ns", "weave-net", random.Random(1))
-    path = "/api/v1/namespaces/ns/configmaps/weave-net"
-
-    hook = asyncio.ensure_future(
-        uninstall.uninstall(server.client(), "ns", "weave-net", "name=weave-net")
-    )
-    async with asyncio.timeout(5):
-        await first_result(lambda: agents.get(uninstall.KEY))
-        await agents.compare_and_swap(uninstall.DONE_PREFIX + "n1", 0, b"clean")
-        waits = not hook.done() and path in server.objects
-        await agents.compare_and_swap(uninstall.DONE_PREFIX + "n2", 0, b"clean")
-        status = await hook
-
-    assert waits
-    assert status == 0
-    assert path not in server.objects
 
 
 @pytest.mark.parametrize("key", ["a", "ipam/reclaim/7a:9f:c0:d4:b8:39", "_2f", "ä\n"])

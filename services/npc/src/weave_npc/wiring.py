@@ -15,7 +15,7 @@ from weave_npc.pods.admitted import STATE_FORMAT, prepare
 from weave_npc.service.assembly import PolicyNode
 from weave_npc.service.service import NpcService, open_flows
 from weave_npc.table import old_bridge
-from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle import preflight
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.network.http import HttpServer
 from weave_runtime.observability import otlp_variables
@@ -37,7 +37,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.state_dir,
             owner=f"npc:{config.kube_node}",
             own_format=STATE_FORMAT,
-            is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         stack.push_async_callback(store.close)
         await prepare(store, config.state_dir)

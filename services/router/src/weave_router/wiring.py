@@ -67,7 +67,7 @@ from weave_router.service.answers.translator import Translator
 from weave_router.service.questions import answer_questions
 from weave_router.service.servicer import RouterService
 from weave_runtime.filesystem import cluster_ranges
-from weave_runtime.lifecycle import preflight, removal
+from weave_runtime.lifecycle import preflight
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.network.http import HttpServer
 from weave_runtime.rpc.client import connect
@@ -118,7 +118,6 @@ async def run(config: Config, supervisor: Supervisor) -> None:
             config.state_dir,
             owner=config.store_owner,
             own_format=STATE_FORMAT,
-            is_last_life=lambda: removal.is_marked(config.run_dir),
         )
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)

@@ -38,10 +38,8 @@ from weave_model.prefix import Prefix, intersect, overlap, subtract
 from weave_model.problem import Problem
 from weave_model.usable import DEFAULT_RANGE, parse_range
 from weave_runtime.filesystem import cluster_ranges
-from weave_runtime.lifecycle import removal
 from weave_runtime.observability.logs import once_per
 from weave_runtime.rpc.coordination import (
-    UNINSTALL_KEY,
     Coordination,
     CoordinationAwayError,
     Entry,
@@ -170,22 +168,20 @@ class RangeKeeper:
         `has_majority`: whether the mesh of this node reaches more than half of the Nodes.
         """
         recording = Retried("record the address ranges in Coordination")
-        while not removal.is_marked(self._config.run_dir):
+        while True:
             entries = self._coordination.entries.items
             await self._check_record(entries.get(KEY), has_majority)
             former = joined(self._config.migration_from).encode()
             with recording.attempt(), suppress(RevisionConflictError):
-                if UNINSTALL_KEY not in entries and (self._may_replace or KEY not in entries):
+                if self._may_replace or KEY not in entries:
                     await self._record()
-                if former and UNINSTALL_KEY not in entries and FORMER_KEY not in entries:
+                if former and FORMER_KEY not in entries:
                     await self._coordination.compare_and_swap(FORMER_KEY, 0, former)
             await pulse(REPAIR_S)
 
     def close(self) -> None:
-        """Closes the client, and removes the file after an uninstall."""
+        """Closes the client."""
         self._api.close()
-        if removal.is_marked(self._config.run_dir):
-            cluster_ranges.path(self._config.run_dir).unlink(missing_ok=True)
 
     def _have_all_lost_state(self, reached: Collection[str]) -> bool:
         """Returns whether this node has pods, and reaches the awaited nodes although the mesh has
@@ -201,7 +197,7 @@ class RangeKeeper:
                 f"The key {KEY!r} of Coordination contradicts this node's range {ours}, so new "
                 "nodes cannot join it. If this node is right, delete the key"
             )
-            if UNINSTALL_KEY not in self._coordination.entries.items and has_majority():
+            if has_majority():
                 with suppress(DomainError):
                     await self._coordination.compare_and_swap(KEY, entry.revision, ours.encode())
                     log.warning("corrected the key %r of Coordination to %s", KEY, ours)

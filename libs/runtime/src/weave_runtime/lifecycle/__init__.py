@@ -1,1 +1,1 @@
-"""The process of a service, from its options and its start to its stop or uninstall."""
+"""The process of a service, from its options and its start to its stop."""

@@ -19,7 +19,7 @@ from weave_model.errors import DomainError
 from weave_model.problem import Problem, Severity
 from weave_model.version import VERSION
 from weave_runtime.configuration.config import describe
-from weave_runtime.lifecycle import memory, removal
+from weave_runtime.lifecycle import memory
 from weave_runtime.lifecycle.core_dumps import forbid_core_dumps
 from weave_runtime.lifecycle.options import CommonOptions
 from weave_runtime.observability import exports, logs
@@ -114,8 +114,7 @@ def run(
 
     `main` creates the service, waits for `supervisor.stopped()` and cleans up. SIGTERM and SIGINT
     ask it to stop within `grace_s`. During the start they cancel `main`, because it may wait for
-    something that never comes. A second signal ends the process at once. After an uninstall the
-    state of the service is removed at the end.
+    something that never comes. A second signal ends the process at once.
 
     `has_fast_loop`: the event loop of uvloop, for services that pods wait for (docs/adr/0003).
     """
@@ -139,9 +138,6 @@ def run(
         with asyncio.Runner(debug=False, loop_factory=_loop_factory(has_fast_loop)) as runner:
             return runner.run(_supervise(main, config, grace_s, tell))
     finally:
-        # First, because other services may wait for it.
-        if removal.is_marked(config.run_dir):
-            _remove_state(config.state_dir)
         end_exports()
         faulthandler.cancel_dump_traceback_later()
 
@@ -175,18 +171,6 @@ def raise_file_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     except (OSError, ValueError) as error:
         log.warning("limit of open files stays at %s: %s", soft, error)
-
-
-def _remove_state(state_dir: Path) -> None:
-    try:
-        removal.empty(state_dir)
-    except OSError as error:
-        log.warning("could not remove the state of this uninstalled service: %s", error)
-    else:
-        log.info(
-            "removed the state, because this service is uninstalled",
-            extra={"folder": str(state_dir)},
-        )
 
 
 async def _supervise(

@@ -20,8 +20,6 @@ MAX_VALUE_BYTES = 64 << 10
 MAX_ENTRIES = 1024
 
 
-# The uninstall hook writes this key. Then all nodes clean up.
-UNINSTALL_KEY = "uninstall"
 # The version of the layout in Redis and in a ConfigMap. A release with a later one writes
 # "<version> <oldest reader>" to FORMAT_KEY. Without that entry the version is 1.
 FORMAT = 1

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 from weave_runtime.store.protocol import Batch, Format, Store, StoreError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
     from weave_runtime.store.protocol import Backend
@@ -18,24 +17,17 @@ __all__ = ["Batch", "Format", "Store", "StoreError", "open_store"]
 
 
 async def open_store(
-    url: str,
-    state_dir: Path,
-    *,
-    owner: str,
-    own_format: Format = FORMAT_1,
-    is_last_life: Callable[[], bool] = lambda: False,
+    url: str, state_dir: Path, *, owner: str, own_format: Format = FORMAT_1
 ) -> Store:
     """Opens the store of a service. Empty `url`: SQLite in `state_dir`, otherwise Redis.
 
-    `owner` separates services and nodes that share one Redis. `is_last_life` returns whether the
-    service is being uninstalled: then its entries in Redis are removed at the end.
-    Raises StoreError.
+    `owner` separates services and nodes that share one Redis. Raises StoreError.
     """
     backend: Backend
     if url:
         from weave_runtime.store.redis import RedisBackend
 
-        backend = await RedisBackend.open(url, owner, is_last_life)
+        backend = await RedisBackend.open(url, owner)
     else:
         from weave_runtime.store.sqlite import SqliteBackend
 

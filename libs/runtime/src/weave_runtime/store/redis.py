@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import ssl
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
@@ -20,7 +19,7 @@ from weave_runtime.configuration.addresses import hide_password, split_durable
 from weave_runtime.store.protocol import StoreError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator
 
     from weave_runtime.store.protocol import Batch
 
@@ -37,10 +36,7 @@ _TLS: dict[str, Any] = {"ssl_exclude_verify_flags": [ssl.VERIFY_X509_STRICT]}
 class RedisBackend:
     """Entries in the hash `weave:<owner>:state`."""
 
-    def __init__(
-        self, url: str, owner: str, is_last_life: Callable[[], bool] = lambda: False
-    ) -> None:
-        self._is_last_life = is_last_life
+    def __init__(self, url: str, owner: str) -> None:
         self.name = f"Redis at {hide_password(url)}"
         self._key = f"weave:{owner}:state"
         # All entries, for the case that Redis loses the hash.
@@ -59,11 +55,9 @@ class RedisBackend:
             raise StoreError(f"{hide_password(url)} is not a Redis URL: {error}") from None
 
     @classmethod
-    async def open(
-        cls, url: str, owner: str, is_last_life: Callable[[], bool] = lambda: False
-    ) -> Self:
+    async def open(cls, url: str, owner: str) -> Self:
         """Connects and checks that Redis is durable. Raises StoreError with the wrong settings."""
-        self = cls(url, owner, is_last_life)
+        self = cls(url, owner)
         try:
             if wrong := await self._wrong_settings():
                 raise StoreError(f"{self.name} would lose state: set {', '.join(wrong)} there")
@@ -127,18 +121,24 @@ class RedisBackend:
         if removed := [key for key, value in batch.items() if value is None]:
             transaction.hdel(self._key, *removed)
 
+    async def erase(self) -> None:
+        """Deletes all entries. Raises RedisError."""
+        await self._client.delete(self._key)
+
     async def close(self) -> None:
-        if self._is_last_life():
-            try:
-                async with asyncio.timeout(_TIMEOUT_S):
-                    await self._client.delete(self._key)
-            except (RedisError, TimeoutError) as error:
-                log.warning(
-                    "could not remove the state of this uninstalled service from %s: %s",
-                    self.name,
-                    error,
-                )
         await self._client.aclose()
+
+
+@asynccontextmanager
+async def entries_of(url: str, owner: str) -> AsyncIterator[RedisBackend]:
+    """Gives access to the entries of a service that does not run. Raises StoreError."""
+    backend = RedisBackend(url, owner)
+    try:
+        yield backend
+    except RedisError as error:
+        raise StoreError(f"{backend.name}: {error}") from None
+    finally:
+        await backend.close()
 
 
 def _text(value: bytes | str) -> str:

@@ -6,7 +6,7 @@ patch that tests and sets one key, so writers of different keys do not conflict.
 releases forbids patches. Then a write replaces the object, if its resource version is unchanged.
 
 While the API server is unreachable no peer can write, so reads return the entries that were last
-seen. Watchers get the key `uninstall` only with its sign: see uninstall_sign.py.
+seen.
 """
 
 from __future__ import annotations
@@ -18,9 +18,7 @@ import random
 import re
 from collections.abc import Mapping
 
-from weave_gossip.kubernetes import receipts
 from weave_gossip.kubernetes.kept import KeptEntries
-from weave_gossip.kubernetes.uninstall_sign import UninstallSign
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.mirror import Mirror
 from weave_kubernetes.pauses import Pauses
@@ -28,7 +26,6 @@ from weave_model.errors import Exhausted, Invalid
 from weave_runtime.rpc.coordination import (
     FORMAT_KEY,
     MAX_ENTRIES,
-    UNINSTALL_KEY,
     CoordinationAwayError,
     Entry,
     RevisionConflictError,
@@ -85,7 +82,6 @@ class ConfigMapCoordination:
         self._kept = kept
         self._last_seen: dict[str, Entry] | None = None
         self._has_changed = asyncio.Event()
-        self._sign = UninstallSign(api, namespace, name)
         self._reading = Retried("read Coordination")
 
     @property
@@ -106,10 +102,6 @@ class ConfigMapCoordination:
 
     async def compare_and_swap(self, key: str, expected_revision: int, value: bytes) -> int:
         """See Coordination. Durable: the API server answers when etcd has stored the value."""
-        demand = self._sign.demand
-        if demand and receipts.is_wanted(demand.value, key):
-            await receipts.write(self._api, self._folder, self._name, demand.value, key)
-            return 1
         check_limits(key, value)
         data_key = encode_key(key)
         pauses, may_patch = Pauses(RETRY_S, LONGEST_RETRY_S, self._rng), True
@@ -150,7 +142,6 @@ class ConfigMapCoordination:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(mirror.run())
             tasks.create_task(self._keep_in_step())
-            tasks.create_task(self._sign.check(self._see_confirmed))
 
     async def close(self) -> None:
         """See Coordination."""
@@ -183,12 +174,7 @@ class ConfigMapCoordination:
         self._is_shown = True
         self._entries.complete()
 
-    def _see_confirmed(self, demand: Entry) -> None:
-        self._see({**(self._last_seen or {}), UNINSTALL_KEY: demand})
-
     def _see(self, entries: dict[str, Entry]) -> None:
-        if not self._sign.see(entries.get(UNINSTALL_KEY)):
-            entries = {key: entry for key, entry in entries.items() if key != UNINSTALL_KEY}
         self._entries.replace(entries)
         if entries != self._last_seen:
             self._last_seen = dict(entries)
@@ -282,8 +268,8 @@ def _decode(data_key: str, text: str) -> Entry:
     try:
         return Entry(int(revision), base64.b64decode(value, validate=True))
     except ValueError as error:
-        if data_key == UNINSTALL_KEY:
-            # An attempt by hand must not make all other keys unusable.
+        if data_key == "uninstall":
+            # A stored ConfigMap may have any text in this key, which nothing reads.
             return Entry(1, text.encode())
         raise ValueError(f"key {data_key!r}: {error}") from None
 

@@ -10,7 +10,6 @@ from weave_kubernetes.settings import SettingsFollower
 from weave_model.egress import parse_entries
 from weave_runtime.filesystem import live_settings
 from weave_runtime.filesystem.live_settings import EGRESS, Settings
-from weave_runtime.lifecycle import removal
 
 
 class EgressSetting:
@@ -24,12 +23,6 @@ class EgressSetting:
         self.follower = SettingsFollower(
             api, config.live_settings, parsers, config.state_dir, self._apply
         )
-
-    def close(self) -> None:
-        """The router's copy stays, except after an uninstall."""
-        if removal.is_marked(self._run_dir):
-            for name in (live_settings.NAME, live_settings.FORMER):
-                (live_settings.for_router(self._run_dir) / name).unlink(missing_ok=True)
 
     def _apply(self, settings: Settings) -> None:
         entries = self._parse(settings.values[EGRESS])

@@ -12,7 +12,7 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 
-from weave_runtime.rpc.coordination import UNINSTALL_KEY, Entry
+from weave_runtime.rpc.coordination import Entry
 from weave_runtime.store import Store
 
 _KEY = "coordination"
@@ -27,10 +27,7 @@ class KeptEntries:
         self._boot_id = boot_id
 
     async def save(self, entries: Mapping[str, Entry]) -> None:
-        """Replaces the stored entries. After an uninstall it deletes them."""
-        if UNINSTALL_KEY in entries:
-            await self._store.commit({_KEY: None})
-            return
+        """Replaces the stored entries."""
         shown = {
             key: [entry.revision, base64.b64encode(entry.value).decode()]
             for key, entry in entries.items()

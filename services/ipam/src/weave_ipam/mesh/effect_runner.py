@@ -84,13 +84,10 @@ class EffectRunner:
         owner: Owner,
         gossip: GossipClient,
         ring: Table[Family, RingView],
-        is_last_life: Callable[[], bool] = lambda: False,
         old_removals: Removals | None = None,
     ) -> None:
-        """`is_last_life` returns whether weave-net was uninstalled from this node."""
         self._owner = owner
         self._old_removals = old_removals or Removals()
-        self._is_last_life = is_last_life
         self._name = owner.allocator.name
         self._inputs = owner.allocator.coordination
         self._gossip = gossip
@@ -332,9 +329,6 @@ class EffectRunner:
             wanted = change(value)
             if wanted is None:
                 return False
-            if self._is_last_life():
-                # As for the ring below: the next installation must not find records of this one.
-                raise NotReady("weave-net was uninstalled from this node")
             if await self._gossip.compare_and_swap(key, revision, wanted) is not None:
                 return True
             # Many peers may have started together.
@@ -356,9 +350,7 @@ class EffectRunner:
         key = genesis_key(effect.family)
         revision, value = await self._gossip.get(key)
         if not revision:
-            # An uninstall deletes the records while this process still runs. The next installation
-            # must not find the old ring.
-            if effect.genesis is None or self._is_last_life():
+            if effect.genesis is None:
                 return
             ours = encode_genesis(effect.genesis)
             if await self._gossip.compare_and_swap(key, 0, ours) is not None:

@@ -39,7 +39,6 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_runtime.configuration.addresses import hide_password
 from weave_runtime.filesystem import cluster_ranges
-from weave_runtime.lifecycle import removal
 from weave_runtime.lifecycle.boot import current_boot_id
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.latency import Latency
@@ -172,16 +171,12 @@ class Node:
             log.info("not ready", extra={"reason": why})
         self._missing = why
 
-    def _is_last_life(self) -> bool:
-        return removal.is_marked(self._config.run_dir)
-
     async def _load(self, owner: str) -> dict[str, bytes]:
         self._store = await open_store(
             self._config.store_url,
             self._config.state_dir,
             owner=owner,
             own_format=STATE_FORMAT,
-            is_last_life=self._is_last_life,
         )
         await prepare(self._store, self._config.state_dir)
         return await self._store.load()
@@ -225,9 +220,7 @@ class Node:
         else:
             # The state may be lost. With a stored ring, a missing family is a new one without pods.
             self.ring.hold_until(each.family for each in families)
-        self._runner = EffectRunner(
-            owner, self._gossip, self.ring, self._is_last_life, Removals.of(entries)
-        )
+        self._runner = EffectRunner(owner, self._gossip, self.ring, Removals.of(entries))
         self._waits("waiting for the router to say which addresses are in use")
         self._auditor = Auditor(owner, RouterClient(self._channels[1]), boot.generation)
         self._owner = owner

@@ -39,7 +39,7 @@ from weave_npc.table.gaps import Gaps
 from weave_npc.table.settler import Settler
 from weave_npc.table.table_thread import TableInKernel
 from weave_npc.table.writer import Writer
-from weave_runtime.lifecycle import memory, removal
+from weave_runtime.lifecycle import memory
 from weave_runtime.store import Store
 
 if TYPE_CHECKING:
@@ -74,7 +74,6 @@ class PolicyNode:
         kernel: KernelAccess | None = None,
     ) -> None:
         kernel = kernel or KernelAccess(table=lambda: PolicyTable(config.migration_from))
-        self._run_dir = config.run_dir
         self._is_migrating = bool(config.migration_from)
         self.api = api
         self.name = config.kube_node
@@ -151,14 +150,13 @@ class PolicyNode:
             tasks.create_task(tell_staged(policies, self.drops, events, self.name))
 
     async def close(self) -> None:
-        """Ends the work. The table stays in force, except after an uninstall."""
+        """Ends the work. The table stays in force, except after a reset in a migration."""
         # Old pods live on after `weave reset`, and must not keep policies that nothing updates.
         is_reset = self._is_migrating and FOOTPRINT.bridge not in dict(if_nameindex()).values()
-        is_last = is_reset or removal.is_marked(self._run_dir)
         self._monitor.close()
-        await self.writer.close(remove_table=is_last)
-        await self.recording.close(remove_table=is_last)
-        if is_last and self.names:
+        await self.writer.close(remove_table=is_reset)
+        await self.recording.close(remove_table=is_reset)
+        if is_reset and self.names:
             self.names.times.remove()
         await self.pods.close()
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import shutil
 from contextlib import closing
 
 from weave_kubernetes.api import ApiClient
@@ -17,9 +18,7 @@ from weave_npc.config import Config
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.publisher_annotation import annotate
 from weave_npc.table.fallback_file import FallbackFile
-from weave_runtime.lifecycle import removal
 from weave_runtime.lifecycle.process import Supervisor
-from weave_runtime.store import open_store
 
 # The agent starts only afterwards.
 _API_S = 3.0
@@ -43,12 +42,12 @@ async def clean(config: Config, _supervisor: Supervisor) -> None:
         with closing(RecordTable()) as record:
             record.remove()
         if config.store_url:
-            owner = f"npc:{config.kube_node}"
-            store = await open_store(
-                config.store_url, config.state_dir, owner=owner, is_last_life=lambda: True
-            )
-            await store.close()
-        removal.empty(config.state_dir)
+            from weave_runtime.store.redis import entries_of
+
+            async with entries_of(config.store_url, f"npc:{config.kube_node}") as entries:
+                await entries.erase()
+        for path in config.state_dir.glob("*"):
+            (shutil.rmtree if path.is_dir() else os.unlink)(path)
         if not is_settled:
             # Any file makes the next start try again.
             (config.state_dir / "annotation-left").touch()

@@ -28,7 +28,7 @@ REASSEMBLY_MEMORY = {
 _REASSEMBLY_MEMORY = tuple(REASSEMBLY_MEMORY.values())
 _REASSEMBLY_TIME = ("net/ipv4/ipfrag_time", "net/netfilter/nf_conntrack_frag6_timeout")
 # The defaults of Linux.
-_REASSEMBLY_DEFAULTS = {
+REASSEMBLY_DEFAULTS = {
     **dict.fromkeys(_REASSEMBLY_MEMORY, "4194304"),
     **dict(zip(_REASSEMBLY_TIME, ("30", "60"), strict=True)),
 }
@@ -120,9 +120,9 @@ def given_back(found: KernelState) -> list[Sysctl]:
     Values that are not ours stay."""
     ours = {str(_FRAGMENT_BYTES), str(FRAGMENT_SECONDS)}
     return [
-        Sysctl(switch.path, _REASSEMBLY_DEFAULTS[switch.path])
+        Sysctl(switch.path, REASSEMBLY_DEFAULTS[switch.path])
         for switch in found.sysctls
-        if switch.path in _REASSEMBLY_DEFAULTS and switch.value in ours
+        if switch.path in REASSEMBLY_DEFAULTS and switch.value in ours
     ]
 
 
