@@ -18,7 +18,6 @@ OPAQUE = {"payload", "value", "resume_token", "object"}
 SERVICE, METHOD = 6, 2
 # Each client with a certificate may make these calls from another machine (docs/adr/0023).
 READ_ONLY = """
-    weave.calls.v1.Calls:
     weave.cni.v1.Cni: GetStatus
     weave.gossip.v1.Coordination: Get Watch
     weave.gossip.v1.Gossip: FindDeletedNodes GetStatus Receive WatchDocuments WatchPeers

@@ -25,8 +25,8 @@ pytestmark = pytest.mark.lab
 COMMON = {"grpc.health.v1.Health", "grpc.reflection.v1alpha.ServerReflection"}
 OFFERED = {
     "gossip": {"weave.gossip.v1.Gossip", "weave.gossip.v1.Coordination"},
-    "ipam": {"weave.ipam.v1.Ipam", "weave.calls.v1.Calls"},
-    "router": {"weave.router.v1.Router", "weave.calls.v1.Calls"},
+    "ipam": {"weave.ipam.v1.Ipam"},
+    "router": {"weave.router.v1.Router"},
     "cni-shim": {"weave.cni.v1.Cni"},
 }
 

@@ -21,9 +21,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         node = Node(config, supervisor)
         stack.push_async_callback(node.close)
         stack.push_async_callback(supervisor.close)
-        server = Server(
-            config.socket_path, group=config.socket_group, ready=node.reason, has_open_calls=True
-        )
+        server = Server(config.socket_path, group=config.socket_group, ready=node.reason)
         service = IpamService(node, state_dir=config.state_dir, hold_file=config.hold_file)
         server.add(add_IpamServicer_to_server, service)
         await stack.enter_async_context(server)

@@ -43,9 +43,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         node = PolicyNode(config, api, store, random.Random())
         stack.push_async_callback(node.close)
         stack.push_async_callback(supervisor.close)
-        server = Server(
-            config.socket_path, group=config.socket_group, ready=node.not_ready, has_open_calls=True
-        )
+        server = Server(config.socket_path, group=config.socket_group, ready=node.not_ready)
         server.add(add_NpcServicer_to_server, NpcService(node, config.state_dir))
         await stack.enter_async_context(server)
         if config.http_addr:

@@ -135,12 +135,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         supervisor.start("policy fallback", fallback.run())
         supervisor.start("first policy", FirstPolicy(config.run_dir, router.node).run())
         await router.start()
-        server = Server(
-            config.socket_path,
-            group=config.socket_group,
-            ready=router.not_ready,
-            has_open_calls=True,
-        )
+        server = Server(config.socket_path, group=config.socket_group, ready=router.not_ready)
         pods = kernel.probe_pods()
         place = ProbePlace(router.node, kernel, pods, router.attacher.locks)
         tracer = ConnectionTracer(router.node.attachments, place.turn, kernel.connections())

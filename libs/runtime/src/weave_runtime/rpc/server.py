@@ -13,13 +13,11 @@ from typing import Any, Self, TypeVar
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from weave.calls.v1.calls_pb2_grpc import add_CallsServicer_to_server
 from weave_model.errors import Conflict, NotReady
 from weave_runtime.observability import telemetry
 from weave_runtime.rpc import reflection
 from weave_runtime.rpc.client import MESSAGE_LIMITS
 from weave_runtime.rpc.lost_callers import caller_was_there
-from weave_runtime.rpc.open_calls.server import OpenCalls
 from weave_runtime.rpc.sockets import claim_socket, give_to_group, only_for_group
 from weave_runtime.rpc.status import status_of
 from weave_runtime.tasks.pulse import pulse
@@ -41,8 +39,7 @@ class Server:
 
     `ready` returns why the services cannot work, or an empty text. Each health check of a service
     calls it. A check with an empty name is about the process, which is healthy when it answers.
-    `options` are gRPC's, for example limits of connections. `has_open_calls`: callers may also use
-    the deprecated `Calls.Open`.
+    `options` are gRPC's, for example limits of connections.
     """
 
     def __init__(
@@ -53,21 +50,16 @@ class Server:
         ready: Callable[[], str],
         grace_s: float = GRACE_S,
         options: Mapping[str, int] = MappingProxyType({}),
-        has_open_calls: bool = False,
     ) -> None:
         self._path = socket_path
         self._group = group
         self._grace_s = grace_s
         self._boundary = _Boundary()
         self._names: list[str] = []
-        self._handlers: list[grpc.GenericRpcHandler] = []
-        self._open_calls = OpenCalls(self._find)
         self._server = grpc.aio.server(
             interceptors=[self._boundary], options=[*(dict(MESSAGE_LIMITS) | dict(options)).items()]
         )
         self.add(health_pb2_grpc.add_HealthServicer_to_server, _Health(self._names, ready))
-        if has_open_calls:
-            self.add(add_CallsServicer_to_server, self._open_calls)
 
     def add(
         self, register: Callable[[S, Any], None], servicer: S, *, is_listed: bool = True
@@ -75,7 +67,7 @@ class Server:
         """Adds a service: `server.add(add_GreeterServicer_to_server, Greeter())`. Reflection and
         health checks do not name it if `is_listed` is false."""
         names = self._names if is_listed else []
-        register(servicer, _Registry(self._server, names, self._handlers))
+        register(servicer, _Registry(self._server, names))
 
     async def __aenter__(self) -> Self:
         """Listens. Raises Conflict or Invalid with the path of the socket."""
@@ -94,29 +86,18 @@ class Server:
     async def __aexit__(self, *_: object) -> None:
         """Ends streams at once. Other calls may finish within the grace period."""
         self._boundary.end_streams()
-        self._open_calls.end()
         await self._server.stop(self._grace_s)
-
-    async def _find(self, details: Any) -> Any:
-        async def found(details: Any) -> Any:
-            return next(filter(None, (each.service(details) for each in self._handlers)), None)
-
-        return await self._boundary.intercept_service(found, details)
 
 
 class _Registry:
     """Passed to generated code instead of the server, to learn the names of its services."""
 
-    def __init__(
-        self, server: grpc.aio.Server, names: list[str], handlers: list[grpc.GenericRpcHandler]
-    ) -> None:
+    def __init__(self, server: grpc.aio.Server, names: list[str]) -> None:
         self._server = server
         self._names = names
-        self._handlers = handlers
 
     def add_generic_rpc_handlers(self, handlers: Sequence[Any]) -> None:
         self._names += [handler.service_name() for handler in handlers]
-        self._handlers += handlers
         self._server.add_generic_rpc_handlers(handlers)
 
     def add_registered_method_handlers(self, name: str, handlers: dict[str, Any]) -> None:

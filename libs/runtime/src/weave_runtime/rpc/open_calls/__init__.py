@@ -1,1 +1,0 @@
-"""The deprecated `Calls.Open`, which clients of earlier releases use."""
