@@ -17,10 +17,10 @@ from unittest import mock
 
 
 def _of_commands(tree: Path) -> Iterator[str]:
-    for path in (*tree.glob("pyproject.toml"), *tree.glob("*/pyproject.toml")):
+    for path in (tree / "pyproject.toml", tree / "lab/pyproject.toml"):
         project = tomllib.loads(path.read_text()).get("project", {})
         for name, entry in project.get("scripts", {}).items():
-            # Each release builds its parser in another function. All of them end here.
+            # Each command builds its parser in another function. All of them end here.
             stop = mock.patch.object(
                 argparse.ArgumentParser, "parse_known_args", autospec=True, side_effect=SystemExit
             )
@@ -60,9 +60,7 @@ def _of_input(name: str, nargs: int | str | None, choices: Iterable[object]) -> 
 
 
 def _of_services(tree: Path) -> Iterator[str]:
-    # Up to release 0.3.0, the module is at the top of its package.
-    is_flat = (tree / "libs/runtime/src/weave_runtime/config.py").exists()
-    reader = "weave_runtime.config" if is_flat else "weave_runtime.configuration.config"
+    reader = "weave_runtime.configuration.config"
     options_of = resolve_name(f"{reader}:_options")
     for path in tree.glob("services/*/src/*/__main__.py"):
         service = path.parent.name

@@ -1,4 +1,4 @@
-"""Compares public Python names and their signatures. The modules of a service are internal."""
+"""Compares public Python names and their signatures. Services and the lab are internal."""
 
 from __future__ import annotations
 
@@ -7,14 +7,12 @@ from pathlib import Path
 
 import griffe
 
-_PACKAGES = ("libs/client/src/weave_client", "lab/src/weave_lab", "proto/src/weave")
+_PACKAGES = ("libs/client/src/weave_client", "proto/src/weave")
 
 
 def breaks(old: Path, new: Path) -> Iterator[str]:
     """One line for each name that is gone, or cannot be called as before."""
     for package in _PACKAGES:
-        if not (old / package).exists():
-            continue
         before, now = _load(old / package), _load(new / package)
         for change in griffe.find_breaking_changes(before, now):
             # A constant, such as the list of services, may get another value.

@@ -1,13 +1,12 @@
-"""`make lint` names each kind of break, planted in the sources of a release."""
+"""`make lint` names each kind of break, planted in the sources of the last release."""
 
 from __future__ import annotations
 
 import pytest
 
 from scripts.compatibility.__main__ import main
-from scripts.former_releases import unpack
+from scripts.former_releases import LAST_RELEASE, unpack
 
-RELEASE = "7e9261b2"
 LAB = "lab/src/weave_lab"
 RUNTIME = "libs/runtime/src/weave_runtime"
 GOSSIP = "services/gossip/src/weave_gossip"
@@ -17,7 +16,7 @@ PLANTED = {
     "proto/src/weave/ipam/v1/ipam_pb2_grpc.py": [
         ("class Ipam:", "class Other:", "ipam_pb2_grpc.Ipam: public object was removed"),
     ],
-    "cli/src/weave_cli/parser.py": [
+    "cli/src/weave_cli/parsers/parser.py": [
         ('"--format"', '"--form"', "weave report: flag --format is gone")
     ],
     f"{LAB}/__main__.py": [
@@ -30,13 +29,17 @@ PLANTED = {
         ('"CONN_LIMIT"', '"LIMIT"', "weave_gossip: variable CONN_LIMIT is gone"),
         ("resume: bool = option(False, ", "resume: bool = option(", "requires flag --resume now"),
     ],
-    f"{RUNTIME}/options.py": [('"json"', '"js"', "flag --log-format with the value json is gone")],
+    f"{RUNTIME}/lifecycle/options.py": [
+        ('"json"', '"js"', "flag --log-format with the value json is gone")
+    ],
     "libs/kubernetes/src/weave_kubernetes/api.py": [
         ("WEAVE_KUBE_API_SERVER", "WEAVE_API", "variable WEAVE_KUBE_API_SERVER is gone"),
     ],
-    f"{RUNTIME}/http.py": [('"/metrics"', '"/m"', "HTTP on --http-addr: route /metrics is gone")],
+    f"{RUNTIME}/network/http.py": [
+        ('"/metrics"', '"/m"', "HTTP on --http-addr: route /metrics is gone")
+    ],
     "cli/src/weave_cli/web/server.py": [('["pods",', '["pod",', "route /pods/WORD is gone")],
-    f"{RUNTIME}/gathering.py": [
+    f"{RUNTIME}/metrics/gathering.py": [
         ("up{{service", "up{{name", "weave_service_up: label service is gone")
     ],
     f"{GOSSIP}/metrics.py": [
@@ -48,40 +51,31 @@ PLANTED = {
         ('"podAnnotations"', '"annotations"', "chart value podAnnotations was removed"),
         ('"minimum": 576', '"minimum": 1280', "chart value mtu: "),
         ('"isolate",', "", "chart value networkPolicy.unknownPods: enum was"),
-        ("(ms|s|m|h)", "(s|m)", "chart value metrics.podMonitor.interval: pattern was"),
-        ('"api",\n    "cni",', '"api", "cni", "later",', "chart value later must be optional"),
-    ],
-    f"{LAB}/traffic.py": [
-        ("class Talk:", "class Chat:", "weave_lab.traffic.Talk: public object was removed"),
-        ("late_s: float = 2.0", "late_s: float", "flowing(late_s): parameter is now required"),
-        ("def transfer", "async def transfer", "transfer: `async` was added"),
+        ("(ms|s|m)", "(s|m)", "chart value metrics.podMonitor.interval: pattern was"),
+        ('"cni",\n    "enc', '"cni", "later", "enc', "chart value later must be optional"),
     ],
     "libs/client/src/weave_client/synchronous.py": [
         ("def allocations", "def addresses", "Node.allocations: public object was removed"),
+        ('pod: str = "", *', "pod: str, *", "flows(pod): parameter is now required"),
+        ("def drops", "async def drops", "drops: `async` was added"),
     ],
 }
 
 
 @pytest.mark.slow
 def test_check_names_each_planted_break(tmp_path, capsys):
-    unpack(RELEASE, tmp_path)
+    unpack(LAST_RELEASE, tmp_path)
     for name, changes in PLANTED.items():
         for old, new, _ in changes:
             text = (tmp_path / name).read_text()
             assert old in text
             (tmp_path / name).write_text(text.replace(old, new))
 
-    status = main([RELEASE], tmp_path)
+    status = main([LAST_RELEASE], tmp_path)
 
     said = capsys.readouterr().err
     assert [line for each in PLANTED.values() for _, _, line in each if line not in said] == []
     assert status == 1
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("release", ["8b88488", "ad7b1ef1"])
-def test_names_of_earlier_releases_stay(release):
-    assert main([release]) == 0
 
 
 def test_check_fails_without_the_commit():

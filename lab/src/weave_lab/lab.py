@@ -39,7 +39,6 @@ from weave_lab.layout import (
 from weave_lab.namespaces import HeldNamespaces
 from weave_lab.node import Node
 from weave_lab.rights import require_rights, require_root
-from weave_lab.spec import DEFAULT_RANGE as DEFAULT_RANGE  # noqa: PLC0414 - its former place
 from weave_lab.spec import LabSpec
 
 # If new processes still appear after this time, the lab cannot end them.

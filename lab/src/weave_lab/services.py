@@ -153,11 +153,6 @@ def _path() -> str:
     return ":".join([usual, *dict.fromkeys(str(Path(each).parent) for each in found if each)])
 
 
-def byte_code() -> dict[str, str]:
-    """Deprecated. Services use ordinary byte code, which needs no variables."""
-    return {}
-
-
 def _ensure_owned(path: Path, uid: int, gid: int, mode: int) -> None:
     path.mkdir(parents=True, exist_ok=True)
     os.chown(path, uid, gid)

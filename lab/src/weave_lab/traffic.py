@@ -8,11 +8,10 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from weave_lab import flows
 from weave_lab.errors import LabError
-from weave_lab.flows import FlowCount, count, sending
+from weave_lab.flows import FlowCount, sending
 from weave_lab.pods import Pod
 
 _PING_WAIT_S = 3
@@ -47,37 +46,6 @@ def flowing(
 ) -> contextlib.AbstractContextManager[Callable[[], list[FlowCount]]]:
     """Pings these pairs during the block. See `flows.sending`."""
     return sending([_flow(near, far) for near, far in pairs], interval_s, late_s)
-
-
-class Flow:
-    """Pings one pair until it is stopped. `flowing` does that for a block, and for many pairs."""
-
-    def __new__(cls, source: Pod | str, *more: Any, **named: Any) -> Any:
-        """With names instead of pods it is a `flows.Flow`, which also had this name."""
-        if isinstance(source, str):
-            return flows.Flow(source, *more, **named)
-        return super().__new__(cls)
-
-    def __init__(self, source: Pod, target: Pod, interval_s: float, late_s: float = 2.0) -> None:
-        self._flow = _flow(source, target)
-        self._stack = contextlib.ExitStack()
-        self._sender = self._stack.enter_context(flows.run_sender(self._flow, interval_s, late_s))
-
-    def end(self) -> None:
-        """Stops sending. `stop` waits for the last answers. Idempotent."""
-        if self._sender.stdin is not None:
-            self._sender.stdin.close()
-            self._sender.stdin = None
-
-    def stop(self) -> FlowCount:
-        """Ends the flow and counts. Raises LabError if no packet came back."""
-        with self._stack:
-            output, _ = self._sender.communicate(timeout=_STOP_TIMEOUT_S)
-        return count(self._flow.source, self._flow.target, output)
-
-    def abandon(self) -> None:
-        """Ends it without counting. Idempotent."""
-        self._stack.close()
 
 
 def _flow(near: Pod, far: Pod) -> flows.Flow:

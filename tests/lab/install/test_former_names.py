@@ -1,4 +1,4 @@
-"""A program that was written for the first `weave_lab`, and options of that time."""
+"""Options of the first release."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.waiting import wait_until
-from weave_lab import Lab, LabSpec, Node, flows, traffic, wire
+from weave_lab import Lab, LabSpec
 
 pytestmark = pytest.mark.lab
 
@@ -18,21 +18,6 @@ GET = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().deco
 def lab():
     with Lab.up(LabSpec(name="t-former-names", nodes=1)) as running:
         yield running
-
-
-def test_former_names_send_and_count_packets(lab):
-    node = Node(lab.node("n1").layout, {}, {})
-    near, far = node.add_pod("a"), node.add_pod("b")
-    ended, stopped, abandoned = (traffic.Flow(near, far, 0.05) for _ in range(3))
-
-    ended.end()
-    abandoned.abandon()
-    counts = [ended.stop(), stopped.stop()]
-    stopped.abandon()
-
-    assert [(each.source, each.target, each.lost) for each in counts] == [("n1/a", "n1/b", 0)] * 2
-    assert wire.cuts(lab.layout) == []
-    assert traffic.Flow("a", "b", (), far.address) == flows.Flow("a", "b", (), far.address)
 
 
 def metrics(node, port):
