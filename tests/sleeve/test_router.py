@@ -68,10 +68,10 @@ class Node:
         self.sleeves = Sleeves(self._path, self.opener)
         self.devices = WireguardDevices(self.sleeves)
 
-    def start_process(self, program: tuple[str, str] = ("-m", "weave_sleeve")) -> None:
+    def start_process(self) -> None:
         library = str(PACKETS / "build" / "sleeve.so")
         options = [str(self._path), library]
-        self.process = subprocess.Popen([sys.executable, *program, *options])
+        self.process = subprocess.Popen([sys.executable, "-m", "weave_sleeve", *options])
 
     def arrange(self, *others: Tunnel) -> Found | None:
         try:
@@ -155,10 +155,6 @@ def test_process_that_must_end_carries_packets_until_another_one_waits(
     nodes: tuple[Node, Node],
 ) -> None:
     a, b = nodes
-    b.kill()
-    b.start_process(
-        ("-c", "import sys, weave_sleeve.process as p; p._STAY_S = 0; p.run(*sys.argv[1:])")
-    )
     connect(nodes)
     leaving = b.process
 

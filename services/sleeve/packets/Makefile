@@ -4,8 +4,8 @@ C_STANDARD ?= c23
 # Checksums take half as long as with -O2. The other flags save the calls of small functions in other files.
 CFLAGS ?= -O3 -flto -fno-semantic-interposition
 STRICT := -std=$(C_STANDARD) -D_GNU_SOURCE -Wall -Wextra $(if $(WERROR),-Werror) -fPIC
-SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c former.c handshake.c ip.c split.c merge.c envelope.c outgoing.c incoming.c pace.c loop.c
-HEADERS := device.h table.h held.h waiting.h cipher.h former.h handshake.h ip.h split.h merge.h envelope.h pace.h loop.h
+SOURCES := secrets.c device.c table.c held.c waiting.c cipher.c handshake.c ip.c split.c merge.c envelope.c outgoing.c incoming.c pace.c loop.c
+HEADERS := device.h table.h held.h waiting.h cipher.h handshake.h ip.h split.h merge.h envelope.h pace.h loop.h
 LIBRARIES := -lcrypto -pthread
 
 build/sleeve.so: $(SOURCES) $(HEADERS) Makefile

@@ -1,7 +1,5 @@
 #include "cipher.h"
 
-#include "former.h"
-
 #include <endian.h>
 #include <openssl/evp.h>
 #include <stdlib.h>
@@ -49,16 +47,13 @@ int cipher_seal(struct cipher *cipher, const uint8_t *key, uint32_t index, uint6
 int cipher_open(struct cipher *cipher, const uint8_t *key, const uint8_t *message, int length, uint8_t *text)
 {
 	EVP_CIPHER_CTX *context = (EVP_CIPHER_CTX *)cipher;
-	uint32_t type = message_parse(message, length).type;
-	if (type == MESSAGE_NONE)
+	if (message_parse(message, length).type == MESSAGE_NONE)
 		return -1;
 	const uint8_t *sealed = message + MESSAGE_HEADER;
 	uint8_t nonce[NONCE];
 	int written = 0, rest = 0;
 	length -= MESSAGE_HEADER + MESSAGE_TAG;
 	read_nonce(message, nonce);
-	if (type != MESSAGE_DATA)
-		return former_open(type, key, nonce, sealed, length, text) ? length : -1;
 	bool is_good = EVP_DecryptInit_ex(context, NULL, NULL, key, nonce) && EVP_DecryptUpdate(context, text, &written, sealed, length) &&
 		       EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_SET_TAG, MESSAGE_TAG, (void *)(sealed + length)) > 0 &&
 		       EVP_DecryptFinal_ex(context, text + written, &rest) > 0;
@@ -71,7 +66,6 @@ struct message_header message_parse(const uint8_t *message, int length)
 	if (length < MESSAGE_HEADER + MESSAGE_TAG)
 		return (struct message_header){0};
 	memcpy(&little, message, MESSAGE_HEADER);
-	uint32_t type = le32toh(little.type);
-	bool is_known = type == MESSAGE_DATA || type == MESSAGE_UNIT || type == MESSAGE_AES;
-	return (struct message_header){is_known ? type : MESSAGE_NONE, le32toh(little.index), le64toh(little.number)};
+	uint32_t type = le32toh(little.type) == MESSAGE_DATA ? MESSAGE_DATA : MESSAGE_NONE;
+	return (struct message_header){type, le32toh(little.index), le64toh(little.number)};
 }

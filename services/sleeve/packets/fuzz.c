@@ -139,24 +139,7 @@ static void fuzz_merge(uint8_t *packet, struct merge *merge)
 
 static const uint8_t vxlan[ENVELOPE] = {[0] = 0x45, [9] = 17, [12] = 10, [22] = VXLAN_PORT >> 8, [23] = VXLAN_PORT & 0xff, [28] = 8};
 
-/* Writes a message as the former release does (former.h). */
-static int former_seal(const uint8_t *key, struct message_header header, uint8_t *message, int length)
-{
-	const uint8_t start[16] = {1, 0, 0, 0, (uint8_t)header.type};
-	uint8_t derived[KEY] = {0}, nonce[12] = {0}, *text = message + MESSAGE_HEADER;
-	int written, rest;
-	memcpy(message, &header, MESSAGE_HEADER);
-	memcpy(nonce + 4, message + 8, 8);
-	EVP_CIPHER_CTX *context = EVP_CIPHER_CTX_new();
-	check(EVP_EncryptInit_ex(context, EVP_chacha20(), NULL, key, start) && EVP_EncryptUpdate(context, derived, &written, derived, KEY));
-	check(EVP_EncryptInit_ex(context, EVP_aes_256_ocb(), NULL, derived, nonce));
-	check(EVP_EncryptUpdate(context, text, &written, text, length) && EVP_EncryptFinal_ex(context, text + written, &rest));
-	check(EVP_CIPHER_CTX_ctrl(context, EVP_CTRL_AEAD_GET_TAG, MESSAGE_TAG, text + length));
-	EVP_CIPHER_CTX_free(context);
-	return MESSAGE_HEADER + length + MESSAGE_TAG;
-}
-
-/* Datagrams from the network: noise, forged ones, and true ones with any content, also that of units. */
+/* Datagrams from the network: noise, forged ones, and true ones with any content. */
 static void fuzz_receive(struct device *device, struct incoming *incoming, struct cipher *cipher)
 {
 	struct session *session = &device->table->sessions[5];
@@ -185,15 +168,13 @@ static void fuzz_receive(struct device *device, struct incoming *incoming, struc
 	/* A cipher must notice that the key is another one. */
 	if (!draw(8))
 		session->receiving[draw(KEY)]++;
-	const struct message_header header = {MESSAGE_DATA + draw(3), session->index, session->sent++};
-	int sealed = header.type == MESSAGE_DATA ? cipher_seal(cipher, session->receiving, header.index, header.number, message, length) :
-						   former_seal(session->receiving, header, message, length);
+	int sealed = cipher_seal(cipher, session->receiving, session->index, session->sent++, message, length);
 	bool is_forged = draw(2);
 	if (is_forged && draw(8))
 		message[draw((uint32_t)sealed)] ^= (uint8_t)(1 + draw(255));
 	else if (is_forged)
-		/* Another known type. */
-		message[0] = (uint8_t)(MESSAGE_DATA + (header.type - MESSAGE_DATA + 1 + draw(2)) % 3);
+		/* A type that WireGuard does not have. */
+		message[0] = (uint8_t)(MESSAGE_DATA + 1 + draw(2));
 	receive(device, incoming, message, sealed, now);
 	check(is_forged == !*last_received);
 	check(incoming->authentic == (is_forged ? 0 : sealed));
@@ -217,7 +198,6 @@ static void fuzz_send(struct device *device, struct outgoing *outgoing)
 		damage(frame, BEFORE + length);
 	memcpy(device->table->peers[0].envelope, vxlan, draw(2) ? ENVELOPE : 0);
 	device->table->ranges[0].first[15] = 0;
-	session->offer = (uint8_t)draw(256);
 	send_frame(device, outgoing, BEFORE + length);
 	if (draw(8))
 		return;

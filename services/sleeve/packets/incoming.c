@@ -1,10 +1,9 @@
 /* From the peers to the TUN device. The kernel gives many datagrams of one sender at once (UDP_GRO). */
 #include "cipher.h"
-#include "former.h"
+#include "envelope.h"
 #include "handshake.h"
 #include "loop.h"
 #include "merge.h"
-#include "split.h"
 
 #include <errno.h>
 #include <netinet/udp.h>
@@ -59,37 +58,6 @@ static bool skips_vxlan(const struct table *table, const struct ip *ip, const st
 	       table_owner(table, inner->destination, false) == NONE;
 }
 
-/* Gives the kernel the packets of a unit (former.h). `ip`: the packet in VXLAN that contains all of them. */
-static void deliver_unit(const struct device *device, struct merge *merge, uint8_t *packet, const struct ip *ip, int size)
-{
-	const struct table *table = device->table;
-	uint8_t envelope[ENVELOPE], *frame = packet + ENVELOPE - MERGE_BEFORE;
-	struct ip inner;
-	struct split split;
-	deliver(device, merge);
-	if (size < LEAST_PAYLOAD)
-		return;
-	if (!envelope_is_here(packet, ip->length) || !ip_parse(packet + ENVELOPE, ip->length - ENVELOPE, &inner) || !inner.tcp)
-		return;
-	bool is_bare = skips_vxlan(table, ip, &inner);
-	envelope_copy(envelope, packet);
-	merge_describe(frame, &inner, size);
-	if (!split_begin(&split, frame, MERGE_BEFORE + inner.length))
-		return;
-	if (is_bare) {
-		put_frame(device, frame, MERGE_BEFORE + inner.length);
-		return;
-	}
-	/* The VXLAN device takes packets one by one. */
-	int length;
-	uint8_t *start = merge->frame + MERGE_BEFORE;
-	memset(merge->frame, 0, MERGE_BEFORE);
-	while ((length = split_next(&split, start + ENVELOPE))) {
-		envelope_write(start, envelope, length);
-		put_frame(device, merge->frame, MERGE_BEFORE + ENVELOPE + length);
-	}
-}
-
 static bool is_same(const union address *a, const union address *b)
 {
 	if (a->any.sa_family != b->any.sa_family)
@@ -111,7 +79,7 @@ static bool is_for_python(struct device *device, struct incoming *incoming, cons
 }
 
 /* Takes the authentic text in `opened`. `plain`: its length. */
-static void take(struct device *device, struct incoming *incoming, struct session *session, uint32_t type, int plain, int64_t now)
+static void take(struct device *device, struct incoming *incoming, struct session *session, int plain, int64_t now)
 {
 	struct table *table = device->table;
 	if (!session->is_heard) {
@@ -129,10 +97,6 @@ static void take(struct device *device, struct incoming *incoming, struct sessio
 	/* A peer may send only from its own addresses. */
 	if (!is_data || table_owner(table, ip.source, ip.is_v6) != session->peer)
 		return;
-	if (type == MESSAGE_UNIT) {
-		deliver_unit(device, &incoming->merge, packet, &ip, get16(packet + plain - 2));
-		return;
-	}
 	struct ip inner;
 	bool is_marked = incoming->ecn == ECN_CONGESTED;
 	/* npc must see the tag, so such a packet keeps its headers. */
@@ -167,7 +131,7 @@ static void receive(struct device *device, struct incoming *incoming, const uint
 	if (plain < 0)
 		return;
 	incoming->authentic += length;
-	take(device, incoming, session, header.type, plain, now);
+	take(device, incoming, session, plain, now);
 	/* From now on the next process skips this message. */
 	held_order();
 	window_add(session, header.number);

@@ -80,7 +80,8 @@ bool merge_add(struct merge *merge, const uint8_t *packet, const struct ip *ip)
 	return true;
 }
 
-void merge_describe(uint8_t *frame, const struct ip *ip, int size)
+/* Writes the struct virtio_net_hdr of a packet of TCP that the kernel divides, and the checksum that it expects then. */
+static void describe(uint8_t *frame, const struct ip *ip, int size)
 {
 	uint8_t *packet = frame + MERGE_BEFORE;
 	const struct virtio_net_hdr offload = {
@@ -112,7 +113,7 @@ int merge_frame(struct merge *merge, uint8_t **frame)
 		}
 		struct ip ip;
 		if (ip_parse(packet, length, &ip))
-			merge_describe(merge->frame, &ip, merge->size);
+			describe(merge->frame, &ip, merge->size);
 	}
 	*frame = merge->frame;
 	return MERGE_BEFORE + length;

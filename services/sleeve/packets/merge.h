@@ -19,9 +19,6 @@ struct merge {
 /* Adds a packet. False if it does not continue the others: then take these first. */
 bool merge_add(struct merge *merge, const uint8_t *packet, const struct ip *ip);
 
-/* Writes the struct virtio_net_hdr of a packet of TCP that the kernel divides, and the checksum that it expects then. */
-void merge_describe(uint8_t *frame, const struct ip *ip, int size);
-
 /* The frame for the TUN device. Returns its length, or 0 if there is none. The next process may repeat this call
  * (held.h). merge_clear must follow before the next packet. */
 int merge_frame(struct merge *merge, uint8_t **frame);

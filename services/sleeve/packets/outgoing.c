@@ -1,7 +1,7 @@
 /* From the TUN device to the peers. The kernel takes up to 64 datagrams at once and divides them (UDP_SEGMENT), which
  * costs a sixth of single calls. All of them but the last have the same length. */
 #include "cipher.h"
-#include "former.h"
+#include "envelope.h"
 #include "loop.h"
 #include "split.h"
 
@@ -24,6 +24,9 @@ enum {
 	MOST_DATAGRAMS = 64,
 	LONGEST_BATCH = 65000,
 	MOST_AROUND = MESSAGE_HEADER + ENVELOPE + 15 + MESSAGE_TAG,
+	/* Padding around a frame. The next process must find the frame at the same place. */
+	UNIT_BEFORE = MESSAGE_HEADER + ENVELOPE,
+	UNIT_AFTER = 17 + MESSAGE_TAG,
 };
 
 struct outgoing {
@@ -37,7 +40,7 @@ struct outgoing {
 	int ecn;      /* of all packets */
 	uint8_t batch[LONGEST_BATCH + LONGEST_FRAME];
 	uint8_t *frame; /* from the TUN device. Its IP header begins with 0 when the frame is done */
-	bool is_unit;	/* the former release (former.h) has moved the start of the frame to `start` */
+	bool is_unit;	/* padding, as is `start` */
 	/* A kill can end a read half-way, but only if a page of the frame is not in memory. */
 	bool is_locked, is_whole;
 	uint8_t start[IP_AT];
@@ -210,7 +213,7 @@ static void finish_frame(struct device *device, struct outgoing *outgoing, int l
 	pthread_rwlock_unlock(&device->lock);
 	outgoing->frame[IP_AT] = 0;
 	held_order();
-	outgoing->is_unit = outgoing->is_whole = false;
+	outgoing->is_whole = false;
 }
 
 static void set_up(struct outgoing *outgoing)
@@ -224,8 +227,6 @@ struct outgoing *outgoing_open(struct device *device, void *memory)
 	struct outgoing *outgoing = memory;
 	struct ip ip;
 	set_up(outgoing);
-	if (outgoing->is_unit)
-		memcpy(outgoing->frame, outgoing->start, IP_AT);
 	/* The peer drops the datagrams that it has already. */
 	flush(device, outgoing);
 	bool is_whole = outgoing->is_locked || outgoing->is_whole;
@@ -233,7 +234,7 @@ struct outgoing *outgoing_open(struct device *device, void *memory)
 		finish_frame(device, outgoing, IP_AT + ip.length);
 	flush(device, outgoing);
 	outgoing->frame[IP_AT] = 0;
-	outgoing->is_unit = outgoing->is_whole = false;
+	outgoing->is_whole = false;
 	outgoing->is_locked = !mlock(outgoing->frame, LONGEST_FRAME);
 	return outgoing;
 }

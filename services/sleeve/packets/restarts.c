@@ -86,19 +86,6 @@ static void frame_that_may_be_incomplete_is_dropped(void)
 	}
 }
 
-static void frame_that_the_former_release_made_a_unit_is_restored(void)
-{
-	struct device device = {.table = table, .events = -1};
-	struct outgoing *outgoing = (void *)held->outgoing;
-	table->range_count = 1;
-	memset(table->ranges[0].last, 0xff, 16);
-	memcpy(outgoing->around + UNIT_BEFORE, FRAME, sizeof FRAME);
-	memset(outgoing->around + UNIT_BEFORE, 0xff, IP_AT);
-	outgoing->is_unit = outgoing->is_whole = true;
-	outgoing_close(outgoing_open(&device, outgoing));
-	assert(table->peers[0].waiting == 1);
-}
-
 static uint32_t count_waiting(uint32_t peer, int64_t now)
 {
 	uint32_t count = 0, at = 0;
@@ -165,7 +152,6 @@ int main(void)
 		packets_that_end_two_processes_are_dropped,
 		running_threads_keep_their_buffers,
 		frame_that_may_be_incomplete_is_dropped,
-		frame_that_the_former_release_made_a_unit_is_restored,
 		waiting_frame_is_tried_twice_and_never_late,
 		frames_stay_if_the_session_has_ended,
 		full_list_has_room_after_a_removal,

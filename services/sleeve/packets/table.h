@@ -34,7 +34,7 @@ struct session {
 	uint32_t remote;
 	uint32_t peer;
 	uint8_t is_open, is_initiator, is_heard;
-	uint8_t offer; /* only the former release uses it (former.h) */
+	uint8_t offer; /* padding */
 	int64_t born;
 	uint64_t sent; /* the number of the next packet, never used twice */
 	uint64_t newest;

@@ -126,7 +126,6 @@ def _peer(said: dict[str, Any], parse: Callable[[str], Prefix] = Prefix.parse) -
         int(said["keepAlive"]),
         _key(said["sharedKey"]) if "sharedKey" in said else b"",
         int(said["handshakeAt"]),
-        # Release 0.1.0 does not say it.
         bool(said.get("lacksHeaders")),
     )
 

@@ -100,9 +100,7 @@ class Left:
 def _load(path: str) -> ctypes.CDLL:
     """Once for all devices, because only the garbage collector frees what ctypes makes for it."""
     library = ctypes.CDLL(path)
-    if not FOOTPRINT.is_default:
-        # Libraries of former releases lack the symbol.
-        ctypes.c_uint16.in_dll(library, "envelope_port").value = FOOTPRINT.vxlan_port
+    ctypes.c_uint16.in_dll(library, "envelope_port").value = FOOTPRINT.vxlan_port
     for name, arguments in _ARGUMENTS.items():
         function = getattr(library, name)
         function.argtypes, function.restype = arguments, None

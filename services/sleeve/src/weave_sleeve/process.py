@@ -23,9 +23,6 @@ from weave_sleeve.router_link import RouterLink, must_stay
 from weave_sleeve.watchdog import watch
 
 _RETRY_S = 0.1
-# A rollback that turns encryption off also ends this process. Other nodes still send encrypted
-# packets for a while, and a router of release 0.2.0 cannot say so.
-_STAY_S = 30.0
 # A device does something at least once a second.
 _HANGS_S = 60.0
 _PR_SET_DUMPABLE = 4
@@ -92,10 +89,8 @@ def leave(running: dict[str, Running], router: str) -> None:
 
     Without a device it exits at once. While the router is down, only this process has the devices.
     """
-    earliest = time.monotonic() + _STAY_S
     while carriers := [each.carrier for each in running.copy().values() if each.thread.is_alive()]:
-        is_free = time.monotonic() >= earliest and not must_stay(router)
-        if is_free and all(each.has_router for each in carriers):
+        if not must_stay(router) and all(each.has_router for each in carriers):
             break
         time.sleep(_RETRY_S)
     os._exit(0)

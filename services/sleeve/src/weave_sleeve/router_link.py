@@ -9,7 +9,7 @@ the other one keeps them, and no packet is lost. There is one connection for eac
                         the descriptors
 
 A process that must end opens a further connection with "leaving". The router answers "stay" if no
-other process waits for its devices. A router of release 0.2.0 closes that connection.
+other process waits for its devices.
 
 The lines are those of `weave_model.wireguard`.
 """
