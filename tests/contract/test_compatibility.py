@@ -51,7 +51,7 @@ PLANTED = {
         ('"podAnnotations"', '"annotations"', "chart value podAnnotations was removed"),
         ('"minimum": 576', '"minimum": 1280', "chart value mtu: "),
         ('"isolate",', "", "chart value networkPolicy.unknownPods: enum was"),
-        ("(ms|s|m)", "(s|m)", "chart value metrics.podMonitor.interval: pattern was"),
+        ("(ms|s|m|h)", "(s|m)", "chart value metrics.podMonitor.interval: pattern was"),
         ('"cni",\n    "enc', '"cni", "later", "enc', "chart value later must be optional"),
     ],
     "libs/client/src/weave_client/synchronous.py": [
