@@ -80,7 +80,7 @@ class Member:
     def documents(self, uid: str) -> dict[tuple[str, str], bytes]:
         """What an agent publishes besides links and ring, by topic and key."""
         overlay = Prefix.host(Family.IPV4, self.block.address + 1)
-        endpoint = Endpoint((overlay,), _MTU, sends_clear=True, has_spare_port=True)
+        endpoint = Endpoint((overlay,), _MTU, sends_clear=True)
         message = codec.write_endpoint(endpoint, naming.tunnel_mac(self.name))
         return {
             ("peers", ""): FactsCodec().encode_facts(self.facts(uid)),

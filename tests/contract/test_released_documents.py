@@ -1,6 +1,6 @@
 """Documents that release 0.1.0 has written stay readable.
 
-Peers of two releases exchange them during an update.
+The store of gossip may still have them.
 """
 
 from __future__ import annotations

@@ -16,8 +16,11 @@ from weave_router.core.encryption import Mode
 from weave_router.core.mtu import tunnel_mtu
 from weave_router.core.planner.routes import blocks_by_owner
 from weave_router.core.planner.wireguard import Found, Tunnel
+from weave_router.core.shared_keys import MeshSecret
 from weave_router.testing.paths import with_wireguard
 
+# That of `tests.kernel.stand_ins`.
+SECRET = MeshSecret("secret", bytes(32))
 _SESSION_S = 60
 _POLL_S = 0.05
 
@@ -47,7 +50,13 @@ def tunnels_of(nodes: Cluster, round_: int = 0) -> dict[PeerName, list[Tunnel]]:
     blocks = blocks_by_owner(nodes.nodes[0].inputs.rings or {})
     return {
         node.name: [
-            Tunnel(keys[n.name], n.peer.underlay, tuple(blocks[n.name]), waits=node.name > n.name)
+            Tunnel(
+                keys[n.name],
+                n.peer.underlay,
+                tuple(blocks[n.name]),
+                waits=node.name > n.name,
+                secret=SECRET,
+            )
             for n in nodes.nodes
             if n is not node
         ]

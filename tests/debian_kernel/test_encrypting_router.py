@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.debian_kernel.encrypted_nodes import arrange, encrypt, mtu, set_mode
+from tests.debian_kernel.encrypted_nodes import SECRET, arrange, encrypt, mtu, set_mode
 from tests.debian_kernel.pings import pinging
 from tests.debian_kernel.test_encryption import made, nodes
 from tests.debian_kernel.underlay import count
@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.kernel_wireguard, pytest.mark.timeout(600)]
 
 def facts_of(node: Node, other: Node, mode: Mode) -> Facts:
     """What gossip and ipam tell the router of a node."""
-    offer = Offer(mode, arrange(other).key)
+    offer = Offer(mode, arrange(other).key, secret_ids=(SECRET.id,))
     endpoint = Endpoint(other.inputs.overlay or (), mtu(other), offer=offer)
     document = codec.write_endpoint(endpoint, naming.tunnel_mac(other.name))
     return Facts(

@@ -20,7 +20,6 @@ from weave_model.prefix import format_address
 from weave_router.core import naming
 from weave_router.core.rules.closed_ports import ALL_PORTS, VXLAN_PORTS
 from weave_router.core.rules.spare_port import TRIAL_MARK
-from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
 
@@ -36,8 +35,7 @@ def shared(request: pytest.FixtureRequest) -> Iterator[Cluster]:
 
 @pytest.fixture
 def nodes(shared: Cluster) -> Iterator[list[Node]]:
-    for node, other in zip(shared.nodes, reversed(shared.nodes), strict=True):
-        node.inputs = with_path(node.inputs, other.name, accepts_fallback_port=True)
+    for node in shared.nodes:
         node.reconcile()
     yield shared.nodes
     for node in shared.nodes:

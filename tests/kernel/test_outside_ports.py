@@ -10,7 +10,6 @@ from tests.kernel import packets
 from tests.kernel.cluster import cluster
 from tests.kernel.forgeries import PORT, dnat
 from tests.kernel.test_users import forgery_arrives, underlay, user_socket
-from weave_router.testing.paths import with_path
 
 pytestmark = pytest.mark.kernel
 
@@ -24,8 +23,6 @@ def shared(request):
     """The second node also has an address that it does not publish."""
     with cluster(2, underlay6=request.param) as made:
         a, b = made.nodes
-        b.inputs = with_path(b.inputs, a.name, accepts_fallback_port=True)
-        b.reconcile()
         b.netns.run("ip", "address", "add", host(b, 77), "dev", "eth0", *["nodad"] * request.param)
         for number in (77, 200):
             assert a.pods[0].ping(host(a, number), count=1, options=("-W", "3"))

@@ -359,7 +359,7 @@ def test_relay_hands_the_tag_on(ends, c):
 
 def test_fallback_port_carries_the_tag(ends):
     for end in ends:
-        changes = {"on_fallback_port": True, "accepts_fallback_port": True}
+        changes = {"on_fallback_port": True}
         end.node.inputs = with_path(end.node.inputs, end.other.node.name, **changes)
         end.node.reconcile()
 

@@ -45,9 +45,7 @@ def nodes(shared: Cluster) -> Iterator[list[Node]]:
 
 def move(whole: Cluster, *, to_spare: bool = True) -> None:
     for node, other in zip(whole.nodes, reversed(whole.nodes), strict=True):
-        node.inputs = with_path(
-            node.inputs, other.name, accepts_fallback_port=True, on_fallback_port=to_spare
-        )
+        node.inputs = with_path(node.inputs, other.name, on_fallback_port=to_spare)
         node.reconcile()
 
 
@@ -100,18 +98,11 @@ def test_pods_talk_over_the_spare_port_without_tracking_and_come_back(*, underla
             assert a.pods[0].ping(b.pods[0].ip)
 
 
-def test_only_a_peer_of_this_release_enters_the_tunnel(shared: Cluster, nodes: list[Node]) -> None:
-    """An earlier release lets its containers send to the spare port."""
+def test_only_a_peer_enters_the_tunnel(shared: Cluster, nodes: list[Node]) -> None:
     a, b = nodes
     assert enters(b, a.netns, a.pods[0].ip)
     assert not enters(b, shared.outsider, a.pods[0].ip)
     assert not enters(b, b.pods[0].netns, a.pods[0].ip)
-
-    b.inputs = with_path(b.inputs, a.name, accepts_fallback_port=False)
-    b.reconcile()
-
-    assert not enters(b, a.netns, a.pods[0].ip)
-    assert [ask(a, b, port) for port in (SPARE_PORT, 6785)] == [[], []]
 
 
 def test_pods_cannot_enter_at_an_unknown_address_of_a_peer(nodes: list[Node]) -> None:

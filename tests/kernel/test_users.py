@@ -31,9 +31,6 @@ def shared(request):
     """Two nodes that take VXLAN at both ports."""
     with cluster(2, underlay6=request.param) as made:
         a, b = made.nodes
-        for node, other in ((a, b), (b, a)):
-            node.inputs = with_path(node.inputs, other.name, accepts_fallback_port=True)
-            node.reconcile()
         assert a.pods[0].ping(b.pods[0].ip, count=1, options=("-W", "3"))
         yield made
 

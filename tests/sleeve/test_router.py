@@ -95,7 +95,7 @@ class Node:
 
 
 def as_tunnel(node: Node) -> Tunnel:
-    return Tunnel(node.found().key, (node.host,), (node.block,))
+    return Tunnel(node.found().key, (node.host,), (node.block,), secret=SECRET)
 
 
 @pytest.fixture
@@ -242,7 +242,7 @@ def test_session_opens_when_both_nodes_have_the_same_secret(nodes: tuple[Node, N
     """One node learns the new secret a little later."""
     a, b = nodes
     wait_until(lambda: a.arrange() is not None and b.arrange() is not None)
-    to_a, to_b = (replace(as_tunnel(node), secret=SECRET) for node in nodes)
+    to_a, to_b = map(as_tunnel, nodes)
     b.arrange(replace(to_a, secret=OTHER))
     assert not a.found(to_b).answered
 
@@ -257,7 +257,6 @@ def test_new_router_that_does_not_know_the_secret_changes_no_peer(
 ) -> None:
     a, b = nodes
     tunnel, _ = connect(nodes)
-    b.arrange(replace(tunnel, secret=SECRET))
     b.sleeves.close()
     b.start_router()
 

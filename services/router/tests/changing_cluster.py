@@ -139,7 +139,7 @@ class ChangingCluster:
         key = b"" if self.mode is Mode.OFF else name
         offer = Offer(self.mode, key, secret_ids=(SECRET.id,), consent=consent)
         self.endpoints[name] = Endpoint(
-            self._overlay(name), 1390, True, offer=offer, sends_clear=not key, has_spare_port=True
+            self._overlay(name), 1390, True, offer=offer, sends_clear=not key
         )
 
     def _leave(self, name):
@@ -160,7 +160,7 @@ class ChangingCluster:
             {"mtu": rng.choice([1300, 1390])},
             {"has_ipv6": False},
             {"has_ipv6": False, "overlay": self._overlay(NAMES[0])},
-            {"is_direct": False, "has_spare_port": False, "sends_clear": not was.sends_clear},
+            {"is_direct": False, "sends_clear": not was.sends_clear},
             {"offer": replace(was.offer, mode=rng.choice(list(Mode)), key=rng.choice([b"", name]))},
             {"offer": replace(was.offer, consent=trust.NO_CONSENT)},
         ]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from services.router.tests.router_world import World
+from services.router.tests.router_world import SECRET, World
 from services.router.tests.worlds import NAMES
 from weave_model.prefix import Prefix
 from weave_router.core import naming
@@ -23,7 +23,9 @@ UNDERLAY = Prefix.parse("10.99.0.2")
 
 def tell_endpoint(router: Router, mode: Mode = Mode.PERMISSIVE, key: bytes = KEY) -> None:
     """What gossip tells of the peer's router."""
-    router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=Offer(mode, key))})
+    router.node.learn_endpoints(
+        {PEER: Endpoint((INNER,), 1390, offer=Offer(mode, key, secret_ids=(SECRET.id,)))}
+    )
     poll(router)
     router.reconciler.request()
 
@@ -61,7 +63,7 @@ def ends(world: World) -> set[Prefix]:
 
 def tell_keys(router: Router, key: bytes, next_key: bytes, progress: Progress) -> None:
     """What gossip tells of the peer's router while the keys change."""
-    offer = Offer(Mode.ON, key, next_key, progress)
+    offer = Offer(Mode.ON, key, next_key, progress, (SECRET.id,))
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
     poll(router)
 

@@ -29,10 +29,8 @@ _STEP_S = 0.1
 
 def encrypting(peer, mode=Mode.ON, *, sends_clear=False, **offer):
     """The document of a peer whose key is its name."""
-    offer = Offer(mode, peer, **offer)
-    return Endpoint(
-        (OVERLAY[peer],), 1390, offer=offer, sends_clear=sends_clear, has_spare_port=True
-    )
+    offer = Offer(mode, peer, secret_ids=(SECRET.id,), **offer)
+    return Endpoint((OVERLAY[peer],), 1390, offer=offer, sends_clear=sends_clear)
 
 
 class Rig:

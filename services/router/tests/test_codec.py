@@ -54,13 +54,8 @@ def test_endpoint_names_its_encryption(mode: Mode) -> None:
     assert codec.read_endpoint(payload) == told
 
 
-def test_an_endpoint_of_an_older_release_sends_unencrypted_packets() -> None:
-    payload = documents_pb2.Endpoint(overlay_addresses=[GOOD.to_bytes()]).SerializeToString()
-
-    read = codec.read_endpoint(payload)
-
-    assert read.offer == Offer(Mode.OFF)
-    assert read.sends_clear
+def test_an_endpoint_names_the_spare_port_for_the_last_release() -> None:
+    assert codec.write_endpoint(Endpoint((GOOD,), 1390), bytes(6)).spare_port
 
 
 def test_an_endpoint_with_half_a_key_is_invalid() -> None:

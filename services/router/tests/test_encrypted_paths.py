@@ -187,7 +187,7 @@ async def test_strict_router_has_no_way_to_a_peer_without_a_key(world: World) ->
 
 async def test_overlay_address_of_another_peer_is_not_believed(world: World) -> None:
     async with world.router(encryption=Mode.ON) as router:
-        offer = Offer(Mode.ON, KEY)
+        offer = Offer(Mode.ON, KEY, secret_ids=(SECRET.id,))
         router.node.learn_endpoints({PEER: Endpoint((OVERLAY,), 1390, offer=offer)})
         poll(router)
         await eventually(lambda: KEY in world.kernel.wireguard.tunnels.get("weave-wg", ()))
@@ -205,7 +205,10 @@ async def test_peer_cannot_get_the_packets_for_the_overlay_address_of_another_on
     async with world.router(encryption=Mode.ON) as router:
         mesh = router.node.mesh
         mesh.peers = (*(mesh.peers or ()), Peer(thief, (outer, INNER)))
-        offers = {PEER: Offer(Mode.ON, KEY), thief: Offer(Mode.ON, key)}
+        offers = {
+            PEER: Offer(Mode.ON, KEY, secret_ids=(SECRET.id,)),
+            thief: Offer(Mode.ON, key, secret_ids=(SECRET.id,)),
+        }
         router.node.learn_endpoints(
             {peer: Endpoint((INNER,), 1390, offer=offer) for peer, offer in offers.items()}
         )

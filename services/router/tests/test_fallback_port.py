@@ -10,13 +10,10 @@ from weave_router.core.encryption import Mode
 from weave_router.core.paths.effects import ArrangeDevices, SendPortProbe
 from weave_router.core.paths.port_trials import Datagram
 from weave_router.core.planner import plan
-from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.underlay_search import Place
 from weave_router.core.state import FdbEntry, KernelState
 from weave_router.core.trust import Consent
 from weave_router.features.fast_path.core import flow_cache
-
-CURRENT, EARLIER = Endpoint((OVERLAY[B],), 1450, has_spare_port=True), Endpoint((), 1450)
 
 
 def ports(rig):
@@ -35,12 +32,10 @@ def restarted(rig):
     rig.run(5)
 
 
-def test_only_a_peer_that_has_the_port_moves_and_comes_back():
+def test_only_a_silent_peer_moves_and_comes_back():
     rig = Rig()
-    rig.tell(endpoints={B: CURRENT, C: EARLIER})
     rig.open_ports = {6783}
     rig.cut(B)
-    rig.cut(C)
     rig.until(lambda: ports(rig) == [6783, 6784])
 
     rig.silent.clear()
@@ -73,15 +68,14 @@ def test_device_is_read_soon_if_wireguard_may_follow_a_probing_peer(port):
     assert bool(rig.sent(ArrangeDevices)) is (port == 6785)
 
 
-def test_restart_keeps_the_port_unless_the_peer_has_an_earlier_release():
+def test_restart_keeps_the_port():
     rig = Rig()
-    rig.tell(endpoints={C: EARLIER})
 
     restarted(rig)
 
-    assert ports(rig) == [6783, 6784]
-    assert {(entry.remote, entry.port) for entry in planned(rig).fdb} == {(AT_B, 6783), (AT_C, 0)}
-    assert set(flow_cache.wanted(rig.node.inputs(), ()).peers) == {AT_C}
+    assert ports(rig) == [6783, 6783]
+    assert {(each.remote, each.port) for each in planned(rig).fdb} == {(AT_B, 6783), (AT_C, 6783)}
+    assert not flow_cache.wanted(rig.node.inputs(), ()).peers
 
 
 def test_wireguard_avoids_the_blocked_port_and_returns_to_it():
@@ -112,11 +106,9 @@ def test_fdb_has_no_fallback_port_for_an_encrypted_or_a_trusted_peer():
 
 def test_port_stays_open_to_a_peer_while_its_document_is_missing():
     rig = Rig()
-    rig.tell(endpoints={B: CURRENT, C: EARLIER})
     rig.run(1)
-    before = planned(rig)
 
     rig.tell(endpoints={})
     rig.run(1)
 
-    assert before.sets["spare4"] == plan.plan(rig.node.inputs(), before).sets["spare4"] == {AT_B}
+    assert planned(rig).sets["spare4"] == {AT_B, AT_C}

@@ -10,7 +10,7 @@ from weave_model.errors import Conflict
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import Progress
 from weave_router.core.planner.inputs import Endpoint
-from weave_router.core.shared_keys import NO_SECRET, MeshSecret
+from weave_router.core.shared_keys import MeshSecret
 from weave_router.node import documents
 from weave_router.router import Router
 from weave_runtime.testing.waiting import eventually
@@ -34,8 +34,6 @@ def secret_of_peer(world: World) -> MeshSecret | None:
 
 async def test_shared_key_follows_the_secrets_of_both_nodes(world: World) -> None:
     async with world.router(encryption=Mode.ON) as router:
-        tell_secrets(router)
-        await eventually(lambda: secret_of_peer(world) == NO_SECRET)
         tell_secrets(router, SECRET.id)
         await eventually(lambda: secret_of_peer(world) == SECRET)
 
@@ -140,7 +138,7 @@ async def test_keys_do_not_change_while_the_mesh_has_no_secret(world: World) -> 
         await eventually(lambda: bool(router.node.paths.own.key))
         router.node.mesh.learn_secrets(())
         router.driver.refresh()
-        offer = Offer(Mode.ON, KEY, progress=Progress(2))
+        offer = Offer(Mode.ON, KEY, progress=Progress(2), secret_ids=(SECRET.id,))
         router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
 
         poll(router)

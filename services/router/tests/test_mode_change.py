@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from services.router.tests.encryption import KEY, PEER, ends, path, poll
-from services.router.tests.router_world import World
+from services.router.tests.router_world import SECRET, World
 from services.router.tests.worlds import V4
 from weave_model.errors import Conflict, NotReady
 from weave_model.prefix import Family, Prefix
@@ -35,7 +35,7 @@ def tell(
     router: Router, mode: Mode, *, sends_clear: bool = True, choice: Choice | None = None
 ) -> None:
     """What gossip tells of the peer's router."""
-    offer = Offer(mode, KEY if mode is not Mode.OFF else b"")
+    offer = Offer(mode, KEY if mode is not Mode.OFF else b"", secret_ids=(SECRET.id,))
     endpoint = Endpoint((INNER,), 1390, offer=offer, sends_clear=sends_clear, choice=choice)
     router.node.learn_endpoints({PEER: endpoint})
     poll(router)

@@ -105,7 +105,7 @@ def test_add_encodes_the_rule_for_our_own_table() -> None:
 
 
 def test_add_encodes_a_guard_as_a_rule_of_the_kernel() -> None:
-    """systemd-networkd would remove any other. 0.3.0 would misread one with our protocol."""
+    """systemd-networkd would remove any other."""
     message = read_added(Rule(32765, 0, Prefix.parse("10.32.0.0/12"), goto=6_784_000), fibmsg)
 
     assert message["action"] == 2

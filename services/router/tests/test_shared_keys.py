@@ -8,8 +8,6 @@ from collections.abc import Sequence
 import pytest
 
 from weave_router.core.shared_keys import (
-    NO_SECRET,
-    NO_SHARED_KEY,
     MeshSecret,
     common_secret,
     pair_key,
@@ -44,9 +42,8 @@ def test_two_nodes_change_their_key_once_while_the_secret_changes() -> None:
     assert chosen == [OLD, OLD, NEW, NEW, NEW]
 
 
-def test_node_of_an_earlier_release_has_no_shared_key() -> None:
-    assert common_secret([NEW], []) == NO_SECRET
-    assert pair_key(NO_SECRET, b"a" * 32, b"b" * 32) == NO_SHARED_KEY
+def test_node_that_names_no_secret_has_no_common_one() -> None:
+    assert common_secret([NEW], []) is None
 
 
 def test_each_pair_of_devices_has_its_own_key() -> None:

@@ -33,7 +33,7 @@ def session(world: World) -> None:
 
 def tell(router: Router, consent: Consent = AGREES, state: State = State.UP) -> None:
     """What gossip and the probes tell of the peer."""
-    offer = Offer(Mode.ON, KEY, consent=consent)
+    offer = Offer(Mode.ON, KEY, secret_ids=(SECRET.id,), consent=consent)
     router.node.learn_endpoints({PEER: Endpoint((INNER,), 1390, offer=offer)})
     play(router, Verdict(state))
 

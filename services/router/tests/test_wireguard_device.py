@@ -14,7 +14,7 @@ from weave_netlink.wireguard import Device, Endpoint, Peer
 from weave_router.core.planner.underlay_search import TcpPath
 from weave_router.core.planner.wireguard import Tunnel
 from weave_router.core.rules.closed_ports import SPARE_PORT, WIREGUARD_PORTS
-from weave_router.core.shared_keys import NO_SECRET, MeshSecret, pair_key
+from weave_router.core.shared_keys import MeshSecret, pair_key
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 KEY = b"k" * 32
@@ -55,7 +55,7 @@ def test_one_end_waits_for_the_other_to_open_the_session(
 ) -> None:
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), waits=waits)
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), waits=waits, secret=OLD)
 
     device.arrange("weave-wg", [tunnel], 1000)
     device.arrange("weave-wg", [tunnel], 1000 + seconds)
@@ -66,7 +66,7 @@ def test_one_end_waits_for_the_other_to_open_the_session(
 def test_peer_is_looked_for_at_the_spare_port_and_back() -> None:
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=OLD)
 
     def port_at(seconds: int, *, is_silent: bool = False) -> int:
         device.arrange("weave-wg", [replace(tunnel, is_silent=is_silent)], 1000 + seconds)
@@ -85,8 +85,8 @@ def test_peer_with_the_key_of_another_one_does_not_cut_it_off() -> None:
     """Any node can publish any public key. Only the true owner can read the packets."""
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    owner = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (Prefix.parse("10.40.0.0/24"),))
-    thief = Tunnel(KEY, (Prefix.parse("10.99.0.3"),), (Prefix.parse("10.44.0.0/24"),))
+    owner = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (Prefix.parse("10.40.0.0/24"),), secret=OLD)
+    thief = Tunnel(KEY, (Prefix.parse("10.99.0.3"),), (Prefix.parse("10.44.0.0/24"),), secret=OLD)
 
     for at, is_silent in enumerate((False, True)):
         device.arrange("weave-wg", [owner, replace(thief, is_silent=is_silent)], 1000 + at)
@@ -103,7 +103,7 @@ def test_other_node_hears_at_once_that_this_one_has_left_tcp() -> None:
     """It sends over TCP until a packet comes over UDP."""
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), tcp=TcpPath(40000))
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), tcp=TcpPath(40000), secret=OLD)
     device.arrange("weave-wg", [tunnel], 1000)
     # WireGuard has followed the other node to a TCP path.
     by_tcp = Endpoint(bytes((127, 0, 0, 1)), 40000)
@@ -122,7 +122,7 @@ def test_other_node_hears_at_once_of_a_new_tcp_path() -> None:
     """Its router may still be down, and then only a packet leads WireGuard there."""
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=OLD)
     device.arrange("weave-wg", [tunnel], 1000)
     ended = Endpoint(bytes((127, 0, 0, 1)), 40000)
     played.peers[KEY] = replace(played.peers[KEY], endpoint=ended, handshake_at=1001)
@@ -137,7 +137,7 @@ def test_other_node_hears_at_once_of_a_new_tcp_path() -> None:
 def test_peer_has_the_shared_key_of_the_common_secret() -> None:
     played: Any = PlayedClient()
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())
+    tunnel = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=OLD)
 
     for secret in (OLD, NEW):
         device.arrange("weave-wg", [replace(tunnel, secret=secret)], 1000)
@@ -159,13 +159,10 @@ def test_peer_without_a_common_secret_keeps_its_key_and_is_not_added() -> None:
     assert played.peers[KEY].shared_key == pair_key(OLD, b"own", KEY)
 
 
-@pytest.mark.parametrize("claimed", [None, NO_SECRET])
-def test_peer_with_the_key_of_another_one_does_not_change_its_shared_key(
-    claimed: MeshSecret | None,
-) -> None:
+def test_peer_with_the_key_of_another_one_does_not_change_its_shared_key() -> None:
     played: Any = PlayedClient()
     owner = Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=NEW)
-    thief = Tunnel(KEY, (Prefix.parse("10.99.0.3"),), (), secret=claimed)
+    thief = Tunnel(KEY, (Prefix.parse("10.99.0.3"),), (), secret=None)
 
     for tunnels in ([owner, thief], [thief, owner]):
         WireguardDevices(played).arrange("weave-wg", tunnels, 1000)
@@ -178,7 +175,7 @@ def test_address_that_the_router_chose_is_no_source_before_the_next_handshake() 
     played: Any = PlayedClient()
     device = WireguardDevices(played)
     own, gateway = Prefix.parse("10.99.0.2"), Prefix.parse("192.0.2.1")
-    tunnel = Tunnel(KEY, (own,), ())
+    tunnel = Tunnel(KEY, (own,), (), secret=OLD)
     assert device.arrange("weave-wg", [tunnel], 1000).sources == {}
     outside = Endpoint(gateway.to_bytes(), 40000)
     played.peers[KEY] = replace(played.peers[KEY], endpoint=outside, handshake_at=1001)
@@ -215,7 +212,7 @@ def test_session_has_its_usual_length_when_the_clock_is_set(
 ) -> None:
     played: Any = PlayedClient()
     device, real_time, start = WireguardDevices(played), time.time, int(time.time())
-    tunnels = [Tunnel(KEY, (Prefix.parse("10.99.0.2"),), ())]
+    tunnels = [Tunnel(KEY, (Prefix.parse("10.99.0.2"),), (), secret=OLD)]
     device.arrange("weave-wg", tunnels, start)
     at = start + (step_s if handshake == "after" else 0)
     played.peers[KEY] = replace(played.peers[KEY], handshake_at=at)
@@ -234,7 +231,7 @@ def test_session_has_its_usual_length_when_the_clock_is_set(
 def test_peer_is_looked_for_at_its_outside_address_and_stays_there(is_behind_nat, turn):
     played, own, outer = PlayedClient(), Prefix.parse("10.99.0.2"), Prefix.parse("203.0.113.2")
     device = WireguardDevices(played)
-    tunnel = Tunnel(KEY, (own,), (), outside=(outer,), is_behind_nat=is_behind_nat)
+    tunnel = Tunnel(KEY, (own,), (), outside=(outer,), is_behind_nat=is_behind_nat, secret=OLD)
     for step in range(turn + 1):
         device.arrange("weave-wg", [tunnel], 1000 + 6 * step)
     assert played.peers[KEY].ranges == {(own.to_bytes(), 32)}

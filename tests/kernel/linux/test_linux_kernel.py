@@ -316,7 +316,6 @@ def test_neighbours_of_a_changed_tunnel_are_back_before_the_rules_load(
     rig: Rig, node: Netns
 ) -> None:
     desired = rig.reconcile(inputs())
-    # As 8b88488 leaves it.
     links = frozenset(replace(link, arp=True) for link in desired.links)
     former = diff(replace(desired, links=links), rig.found())
     assert node.call(lambda: rig.kernel.apply(former)) == []

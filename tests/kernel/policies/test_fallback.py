@@ -22,7 +22,7 @@ from weave_runtime.testing.waiting import eventually
 pytestmark = pytest.mark.kernel
 __all__ = ["host"]
 
-# As in the table of 0.2.0.
+# A table of 0.2.0 has left this label on connections that are still open.
 FORMER = "table inet weave-npc { chain labels { ct label set 97; }; }\n"
 NO_EGRESS = CLOSED | {"policyTypes": ["Egress"]}
 
@@ -249,19 +249,6 @@ async def test_allowed_connection_from_before_an_upgrade_goes_on(rig):
 
     assert arrives(rig, WEB, 4000, DB, 80)
     assert not arrives(rig, OTHER, 4000, DB, 80)
-
-
-async def test_file_from_before_a_rollback_closes_nothing_at_the_next_upgrade(rig):
-    await rig.put_policy("closed", CLOSED)
-    async with rig.service() as made:
-        await admit(made, "db", DB)
-    load(rig, "flush ruleset\n" + ruleset(rig) + FORMER)
-
-    # It ends only after its first look.
-    async with router(rig):
-        pass
-
-    assert "fallback" not in ruleset(rig)
 
 
 async def test_connections_of_a_pod_that_ran_before_its_policies_are_judged(rig):

@@ -82,7 +82,7 @@ class Endpoint(_message.Message):
     """Packets to some peer are not encrypted, although it is not trusted."""
     spare_port: _builtins.bool
     """The node takes VXLAN at UDP 6783, keeps its pods away from that port of other nodes, and answers
-    trials of ports (docs/adr/0020).
+    trials of ports (docs/adr/0020). It is always set, and only 0.4.0 reads it.
     """
     checks_ttl: _builtins.bool
     """The node refuses packets with a TTL of 30 or less at the ports of the mesh. When all nodes do,

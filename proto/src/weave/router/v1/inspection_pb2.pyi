@@ -144,7 +144,7 @@ class InspectionAnswer(_message.Message):
     def tunnel(self) -> _router_pb2.TraceTunnelResponse: ...
     @_builtins.property
     def path(self) -> _router_pb2.GetStatusResponse.Path:
-        """The path to the node that asks. Absent: the router knows none, or is older."""
+        """The path to the node that asks. Absent: the router knows none."""
 
     def __init__(
         self,

@@ -63,7 +63,7 @@ class Offer:
     # Of the device for the next round of keys.
     next_key: bytes = b""
     progress: Progress = START
-    # The mesh secrets that it accepts, the current one first. An earlier release names none.
+    # The mesh secrets that it accepts, the current one first.
     secret_ids: tuple[str, ...] = ()
     consent: Consent = NO_CONSENT
 

@@ -8,8 +8,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 _LABEL = b"weave wireguard pair 1\0"
-# What WireGuard uses if there is no pre-shared key.
-NO_SHARED_KEY = bytes(32)
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,10 +19,6 @@ class MeshSecret:
     value: bytes = field(repr=False)
 
 
-# Takes the place of a secret for a node of an earlier release, which has no pre-shared keys.
-NO_SECRET = MeshSecret("", b"")
-
-
 def common_secret(own: Sequence[MeshSecret], other: Sequence[str]) -> MeshSecret | None:
     """The secret for the pre-shared key of this node and another one. None: they have no common
     one.
@@ -32,8 +26,6 @@ def common_secret(own: Sequence[MeshSecret], other: Sequence[str]) -> MeshSecret
     `other`: the ids that the other node publishes. Both lists begin with the current secret. Both
     nodes find the same one: that which is first in both lists together, or else has the lower id.
     """
-    if not other:
-        return NO_SECRET
     ranks = {
         (place + other.index(secret.id), secret.id): secret
         for place, secret in enumerate(own)
@@ -44,6 +36,4 @@ def common_secret(own: Sequence[MeshSecret], other: Sequence[str]) -> MeshSecret
 
 def pair_key(secret: MeshSecret, one: bytes, other: bytes) -> bytes:
     """The pre-shared key of two WireGuard devices, by their public keys in any order."""
-    if secret == NO_SECRET:
-        return NO_SHARED_KEY
     return hmac.digest(secret.value, _LABEL + min(one, other) + max(one, other), "sha256")

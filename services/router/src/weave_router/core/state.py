@@ -23,7 +23,7 @@ EGRESS_TABLES = range(67_840, 67_840 + MAX_ENTRIES + 1)
 EGRESS_MASK = 0xFF000000
 # The names of all its sets begin with this.
 EGRESS_SETS = "egress"
-# Its default routes have another protocol: f2279f30 would move them into the main table.
+# Its default routes have a protocol of their own.
 EGRESS_PROTOCOL = 85
 # The table of `planner.detours`, and the value of the bits EGRESS_MASK that selects it.
 DETOUR_TABLE, DETOUR_MARK = EGRESS_TABLES.stop, 0x01000000

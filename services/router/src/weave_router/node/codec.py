@@ -144,7 +144,8 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         sends_clear=endpoint.sends_clear,
         encryption_choice=write_choice(endpoint.choice),
         trust=_write_consent(endpoint.offer.consent),
-        spare_port=endpoint.has_spare_port,
+        # A peer of 0.4.0 uses the port only if it reads this.
+        spare_port=True,
         checks_ttl=endpoint.checks_ttl,
         aliases=[address.to_bytes() for address in endpoint.aliases],
     )
@@ -163,9 +164,8 @@ def read_endpoint(payload: bytes) -> Endpoint:
         is_direct=message.direct,
         has_ipv6=not message.without_ipv6,
         offer=_read_offer(message),
-        sends_clear=message.sends_clear or not message.encryption,
+        sends_clear=message.sends_clear,
         choice=read_choice(message.encryption_choice),
-        has_spare_port=message.spare_port,
         checks_ttl=message.checks_ttl,
         aliases=tuple(map(_read_packed, message.aliases[:MAX_ALIASES])),
     )
@@ -222,9 +222,8 @@ def _read_offer(message: documents_pb2.Endpoint) -> Offer:
         raise Invalid(f"{message.key_round} changes of keys, at most {MAX_KEY_ROUND}")
     if len(message.secret_ids) > MAX_SECRETS:
         raise Invalid(f"{len(message.secret_ids)} mesh secrets, at most {MAX_SECRETS} are allowed")
-    default = Mode.PERMISSIVE if message.encryption else Mode.OFF
     return Offer(
-        read_mode(message.encryption) or default,
+        read_mode(message.encryption) or Mode.PERMISSIVE,
         message.wireguard_key,
         message.next_wireguard_key,
         Progress(message.key_round, bool(message.next_wireguard_key), message.uses_next_key),

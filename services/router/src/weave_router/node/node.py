@@ -263,7 +263,6 @@ class Node:
             offer=self.paths.offer(),
             sends_clear=self.sends_clear,
             choice=self.paths.applied.stored.choice,
-            has_spare_port=True,
             checks_ttl=True,
             aliases=self.host.underlay.aliases,
         )

@@ -59,11 +59,10 @@ class PolicyFallback:
     async def _check(self, changed_at: float | None) -> list[str]:
         """Returns no repair, because npc makes and reports that."""
         loop = asyncio.get_running_loop()
-        is_changed = bool(changed_at) and os.access(self._run_dir / FALLBACK_FILE, os.F_OK)
-        if self._is_first:
-            # Only 0.2.0 and earlier have this chain. The file is from before a rollback then.
-            is_changed = is_changed or not policy_table.rules(self._kernel, "labels")
-        elif not (is_changed or self._closed_at):
+        is_changed = self._is_first or (
+            bool(changed_at) and os.access(self._run_dir / FALLBACK_FILE, os.F_OK)
+        )
+        if not (is_changed or self._closed_at):
             return []
         is_closed = await in_thread(self._close_if_lost if is_changed else self._is_closed)
         self._is_first = False

@@ -483,7 +483,7 @@ class PeerPaths:
         paths = {}
         for name, peer in visit.peers.items():
             memory = self._peers[name]
-            endpoint, at = endpoints.get(name), memory.stage
+            at = memory.stage
             is_mutual = memory.trust is not None and memory.trust.is_mutual
             is_inside = at.is_encrypted and name in vteps
             path = PeerPath(
@@ -499,7 +499,6 @@ class PeerPaths:
                 and (at.is_encrypted or (at.is_plain and not is_strict)),
                 trust=memory.trust,
                 accepts_direct=bool(facts.direct_link(peer)),
-                accepts_fallback_port=endpoint.has_spare_port if endpoint else None,
                 has_tunnel=path_choice.has_tunnel(self._routes.get(name), self.verdicts.get(name)),
             )
             paths[name] = replace(path, health=self._health(options, name, path))
@@ -692,19 +691,14 @@ class PeerPaths:
     def _choose_ports(self, visit: Visit, paths: Mapping[PeerName, PeerPath], now: float) -> None:
         if self._trials is None:
             return
-
-        def able(names: Iterable[PeerName]) -> Iterable[PeerName]:
-            """A peer without a document may have the port: gossip may have lost its state."""
-            return (p for p in names if p in paths and paths[p].accepts_fallback_port is not False)
-
         found = {}
-        for name in able(visit.peers):
+        for name in visit.peers:
             verdict, is_present = self.verdicts.get(name, _UNKNOWN), name in self.facts.present
             if way := port_ways.way(name, paths[name], verdict, self.own, is_present=is_present):
                 found[name] = way
         ways = self._ways = visit.merged(self._ways, found)
         self._trials.follow({name: way.aim for name, way in ways.items()}, now)
-        spare = frozenset(able(self._ports.spare))
+        spare = frozenset(name for name in self._ports.spare if name in paths)
         ports = self._chooser.choose(ways, self._trials.findings(), spare, now)
         self.is_stale |= ports != self._ports
         self._ports = ports

@@ -48,8 +48,6 @@ class Endpoint:
     # Packets to some peer are not encrypted, although it is not trusted.
     sends_clear: bool = True
     choice: Choice | None = None
-    # It takes VXLAN at the spare port, keeps its pods away from it, and answers trials of ports.
-    has_spare_port: bool = False
     # See `rules.unmasqueraded`.
     aliases: tuple[Prefix, ...] = ()
     # See `rules.short_ttl`.

@@ -55,7 +55,6 @@ class Cause(enum.Enum):
     NO_ANSWER_YET = "no answer through the tunnel yet"
     NO_ANSWER = "no answer through the tunnel"
     TOO_NARROW = "the tunnel only carries packets below the smallest MTU of the overlay"
-    # Former releases of `weave why` know this fault by its first two words.
     REFUSED_HERE = "refused here by {chains}"
     PROBES_REFUSED = "probes are refused by {chains}"
 
@@ -143,9 +142,8 @@ class PeerPath:
     allows_transit: bool = True
     # None: this node has no trusted subnets, or does not encrypt.
     trust: Trust | None = None
-    # The peer may send without a tunnel, and to the fallback port. None: as found in the kernel.
+    # The peer may send without a tunnel.
     accepts_direct: bool = False
-    accepts_fallback_port: bool | None = None
     # Beside a direct path, the tunnel works, too. None: its probes have not told yet.
     has_tunnel: bool | None = True
     health: Health = field(default=Health(), compare=False)

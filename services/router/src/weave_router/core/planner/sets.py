@@ -25,7 +25,7 @@ def elements(inputs: Inputs, found: KernelState, memo: Memo) -> dict[str, frozen
     """Elements by set. Those that depend on unknown inputs stay as found."""
     sets: dict[str, frozenset[Element]] = {}
     of_blocks = _prefix_sets(inputs, routes.owners(inputs, memo))
-    for stem, prefixes in (of_blocks | _address_sets(inputs, found)).items():
+    for stem, prefixes in (of_blocks | _address_sets(inputs)).items():
         for family in Family:
             name = f"{stem}{family}"
             if prefixes is None:
@@ -124,28 +124,16 @@ def _tunnel_end(name: PeerName, _: None) -> Iterable[Element]:
     return [naming.tunnel_link_local(name)]
 
 
-def _address_sets(inputs: Inputs, found: KernelState) -> dict[str, Sequence[Prefix] | None]:
-    """The sets with underlay addresses, both families together. None: still unknown.
-
-    A node of an earlier release lets its containers send to the spare port, masqueraded. So
-    packets from there must not enter the tunnel. A peer without a document stays as found.
-    """
+def _address_sets(inputs: Inputs) -> dict[str, Sequence[Prefix] | None]:
+    """The sets with underlay addresses, both families together. None: still unknown."""
     peers: list[Prefix] | None = None
-    spare: list[Prefix] | None = None
     if (paths := inputs.settled_paths) is not None:
         peers = [a for path in paths.values() for a in path.underlay]
-        before = {family: found.sets.get(f"spare{family}", ()) for family in Family}
-        spare = [
-            a
-            for path in paths.values()
-            for a in path.underlay
-            if path.accepts_fallback_port
-            or (path.accepts_fallback_port is None and a in before[a.family])
-        ]
     reopened = [a for path in (inputs.paths or {}).values() for a in path.reopened]
     sets: dict[str, Sequence[Prefix] | None] = {
         "peers": peers,
-        "spare": spare,
+        # After a rollback, 0.4.0 takes this set over as it finds it.
+        "spare": peers,
         "reopened": reopened,
     }
     if inputs.options.settings.non_masquerade_cidrs:

@@ -15,7 +15,7 @@ from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.planner.inputs import Endpoint
 from weave_router.core.planner.underlay_search import Place, TcpPath
-from weave_router.core.shared_keys import NO_SECRET, MeshSecret
+from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import KernelState
 
 
@@ -39,7 +39,7 @@ class Tunnel:
     tcp: TcpPath | None = None
     # The pre-shared key comes from it. None: the nodes have no common secret. Then the device keeps
     # the key that it has for the peer, and does not get the peer if it is new.
-    secret: MeshSecret | None = NO_SECRET
+    secret: MeshSecret | None = None
     # A trial has found this place blocked, and the spare port at its address open.
     blocked: Place | None = None
     # Further endpoints, for NAT: the device accepts no inner packets from them.

@@ -92,16 +92,6 @@ def remove(nft: Nftables) -> None:
             nft.remove(table)
 
 
-def halt_without_policies(nft: Nftables) -> bool:
-    """Stops all copies if npc's table is of a release that does not judge them. Says if it is."""
-    with NetlinkSocket(NETLINK_NETFILTER) as netlink:
-        rules = objects.rules(netlink, "inet", "weave-npc", "to-pods")
-    if not rules or any(name == "rt" for rule in rules for name, _ in rule.expressions):
-        return False
-    remove(nft)
-    return True
-
-
 def _require_port(family: Family) -> None:
     """The guard of the port would cut off a program of the host that has it."""
     with socket.socket(addresses.AF[family], socket.SOCK_DGRAM) as probe:

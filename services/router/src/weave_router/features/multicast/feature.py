@@ -19,7 +19,7 @@ from google.protobuf.message import Message
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_model.attachment import NODE_CONTAINER_ID, AttachmentKey
-from weave_model.errors import DomainError, NotReady
+from weave_model.errors import DomainError
 from weave_model.groups import BROADCASTS
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
@@ -137,7 +137,6 @@ class Multicast(Feature):
             nft = self._nft
             if not self._config.multicast:
                 return
-            copier.halt_without_policies(nft)
             copier.try_out(nft, node.families if self._kernel.has_ipv6() else [Family.IPV4])
             # The socket of libnftables gets its port with the first command.
             self._own_ports = self._kernel.nftables_ports()
@@ -284,10 +283,6 @@ class Multicast(Feature):
         await self._read_members()
         if not self._is_used:
             return not self._unread
-        async with self._writing:
-            if await run_in(self._thread, partial(copier.halt_without_policies, self._nft)):
-                self._applied = None
-                raise NotReady("the table weave-npc is of a former release: see the log of npc")
         name, rings = node.own.name, node.mesh.rings
         if name is None or not rings or self._documents is None:
             return False

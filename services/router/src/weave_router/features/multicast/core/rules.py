@@ -1,7 +1,6 @@
 """The part of `inet weave` for multicast: it guards, limits and marks packets to groups.
 
-The tables of `groups` copy only marked packets. So they copy nothing without these rules,
-such as after a rollback to a release whose policies do not know copies.
+The tables of `groups` copy only marked packets. So they copy nothing without these rules.
 """
 
 from __future__ import annotations
