@@ -58,7 +58,7 @@ async def document(scene, *pods, **changes):
     payload, _ = pod_documents.write(Head("n2", version), pods)
     message = documents_pb2.NodePods.FromString(zlib.decompress(payload))
     for name, value in changes.items():
-        message.ClearField(name) if value is None else setattr(message, name, value)
+        setattr(message, name, value)
     return zlib.compress(message.SerializeToString())
 
 
@@ -191,12 +191,11 @@ async def test_start_in_a_large_cluster_never_lists_all_pods(scene):
     ("pods", "changes"),
     [
         ((), {"is_partial": True}),
-        ((), {"version": None}),
         ((PUBLISHED,), {"is_outdated": True}),
         ((Pod(WEB.key, addresses=(Prefix.parse("10.244.0.5"),)),), {}),
         ((Pod(WEB.key, addresses=WEB.addresses * 3),), {}),
     ],
-    ids=["partial", "old agent", "outdated", "other network", "unreadable"],
+    ids=["partial", "outdated", "other network", "unreadable"],
 )
 async def test_node_that_does_not_publish_all_pods_is_watched_until_it_does(scene, pods, changes):
     await scene.grow()

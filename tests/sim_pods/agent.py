@@ -1,13 +1,8 @@
-"""One agent: the product's directory and codec, with models of the driver, gossip and the disk.
+"""One agent: the product's directory and codec, with models of the driver, gossip and the disk."""
 
-A former agent publishes as release 0.2.0 does. Its own defects are not modelled.
-"""
-
-import zlib
 from dataclasses import replace
 
 from tests.sim_pods.api import Watch
-from weave.npc.v1.documents_pb2 import NodePods
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.documents import Head
@@ -24,7 +19,6 @@ HANG_S, STALE_S, TAINT_S, AWAY_S, REACH_S = 42, 5, 3, 30, 10
 class Agent:
     def __init__(self, cluster, name, peer, source):
         self.cluster, self.name, self.peer, self.source = cluster, name, peer, source
-        self.is_former = False
         # Each is the time at which the fault ends.
         self.npc_down = self.gossip_down = self.no_api = self.no_kubelet = 0
         # When it has last had a working npc, and an answer of the API server.
@@ -59,7 +53,7 @@ class Agent:
         self.was_ready = now if self.is_ready else self.was_ready
         if not self.has("no_api"):
             cluster.api.change_node(self.name, is_agent_unready=now - self.was_ready >= TAINT_S)
-        if not self.is_former and (self.is_ready or now - self.was_ready >= AWAY_S):
+        if self.is_ready or now - self.was_ready >= AWAY_S:
             self._write(NPC_AWAY, None if self.is_ready else b"")
 
     def add(self, key, pod, addresses):
@@ -133,7 +127,7 @@ class Agent:
             directory.learn_ring(self._ring)
         is_down = self.has("gossip_down")
         reached = {p for p, at in self.met.items() if now - at < REACH_S and not is_down}
-        directory.reach(reached - {each.peer for each in self.cluster.agents if each.is_former})
+        directory.reach(reached)
         if is_down or self._told == self.documents:
             return
         for peer, key in sorted(self._told.keys() | self.documents.keys()):
@@ -166,12 +160,12 @@ class Agent:
         if self.name not in directory.others.listed or self.has("gossip_down"):
             return
         own = directory.own
-        is_outdated = self.cluster.now - self.heard >= OUTDATED_S and not self.is_former
+        is_outdated = self.cluster.now - self.heard >= OUTDATED_S
         if self._written != (own.edition, is_outdated):
             self._written = own.edition, is_outdated
             head = Head(self.name, own.version, is_outdated=is_outdated, retired=own.lost)
             payload, _ = pod_documents.write(head, [p for _, p in sorted(own.published.items())])
-            self._write("", _as_former(payload) if self.is_former else payload)
+            self._write("", payload)
         if len(api.nodes) > LARGE and not self.has("no_api") and not api.nodes[self.name].publisher:
             api.put_node(replace(api.nodes[self.name], publisher=self.peer))
 
@@ -180,11 +174,3 @@ class Agent:
         if payload != before and not self.has("gossip_down"):
             self.stamp = self.stamp[0], self.stamp[1] + 1
             self.documents[self.peer, key] = self.stamp, payload
-
-
-def _as_former(payload):
-    message = NodePods.FromString(zlib.decompress(payload))
-    message.ClearField("version")
-    for pod in message.pods:
-        pod.ClearField("uid_checksum")
-    return zlib.compress(message.SerializeToString())

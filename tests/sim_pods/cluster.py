@@ -24,7 +24,7 @@ SOURCES = [PodSource.AUTO] * 4 + [PodSource.API, PodSource.MESH]
 FAULTS = (
     *("npc restart", "npc restart", "npc down", "agent restart", "gossip down", "partition"),
     *("no API", "hanging API", "silent kubelet", "lagging cache", "lists again"),
-    *("former agent", "other source", "other size", "nodes without agents"),
+    *("other source", "other size", "nodes without agents"),
 )
 
 
@@ -41,7 +41,6 @@ class Cluster:
         owned = tuple(OwnedBlock(self.blocks[agent.name], agent.peer) for agent in self.agents)
         self.ring = RingView(Prefix.parse("10.32.0.0/12"), owned)
         self.kubelets = Kubelets(self)
-        self.ever_former = set()
         # By pair of nodes: when their link returns.
         self._cuts = {}
         self._kubelet_heard = {}
@@ -117,14 +116,11 @@ class Cluster:
                     self.note(f"{agent.name} has the source {agent.source.value}")
             case "npc down":
                 agent.npc_down = until
-            case "agent restart" | "gossip down" | "former agent":
+            case "agent restart" | "gossip down":
                 agent.gossip_down = until
                 agent.restart_gossip(loses_all=rng.random() < 0.2)
                 if fault != "gossip down":
                     agent.npc_down, agent.directory = until - rng.randint(0, 2), None
-                if fault == "former agent":
-                    agent.is_former = not agent.is_former
-                    self.ever_former.add(agent.name)
             case "partition":
                 harmed = rng.sample(self.agents, rng.choice((1, 1, 2)))
                 self.note(f"it cuts off {', '.join(each.name for each in harmed)}")

@@ -77,8 +77,8 @@ class Judge:
         for fact in before - facts:
             if not isinstance(fact[1], str):
                 self._went(agent, fact)
-            if self._is_due(fact) and self._are_healthy(agent, fact):
-                assert not self._is_promised(agent, fact), f"{agent.name} has cut {fact}"
+            is_cut = self._is_due(fact) and self._are_healthy(agent, fact)
+            assert not is_cut, f"{agent.name} has cut {fact}"
         for fact in facts - before:
             if not isinstance(fact[1], str):
                 self._came(agent, fact)
@@ -89,13 +89,11 @@ class Judge:
         if not agent.is_ready:
             self._ready_since[name] = now
         is_idle = not agent.is_ready and not any(agent.stored_interfaces.values())
-        if agent.directory is None or agent.has("no_api") or is_idle or agent.is_former:
+        if agent.directory is None or agent.has("no_api") or is_idle:
             self._following_since[name] = now
         if agent.source is PodSource.MESH:
             self._following_since[name] = now
         for fact in self._in_force[name] ^ self._true.keys():
-            if not self._is_promised(agent, fact):
-                continue
             if fact in self._withdrawn:
                 since = max(self._withdrawn[fact], self._following_since[name])
                 self.longest_s = max(self.longest_s, now - since)
@@ -106,12 +104,6 @@ class Judge:
                 assert not self._is_due(fact), f"{name} lacks {fact}"
             else:
                 assert now - self._ended.get(fact, 0) <= SOON_S, f"{name} has the ended {fact}"
-
-    def _is_promised(self, agent, fact):
-        """`mesh` takes the documents of a former agent as they are, since they have no version."""
-        writer = self._cluster.by_name[self._node_of[fact[0]]]
-        was_former = writer.name in self._cluster.ever_former
-        return not agent.is_former and not (agent.source is PodSource.MESH and was_former)
 
     def _is_due(self, fact):
         """Whether a pod has had its role and its address for long enough."""
@@ -127,10 +119,10 @@ class Judge:
         return all(self._cluster.now > self._ready_since[each] + SOON_S for each in nodes)
 
     def _went(self, agent, fact):
-        if fact not in self._true and self._is_promised(agent, fact):
+        if fact not in self._true:
             self._times_gone[agent.name][fact] += 1
 
     def _came(self, agent, fact):
-        if fact not in self._true and self._is_promised(agent, fact):
+        if fact not in self._true:
             is_replay = self._times_gone[agent.name][fact] < self._times_true[fact]
             assert is_replay, f"{fact} has returned on {agent.name}"

@@ -42,7 +42,7 @@ DEFECTS = {
     "293f564c: a restart takes a document that the API server has overtaken": (
         (agent, "Marks", forgets(lambda mark: mark._replace(version=0))),
         "has returned",
-        1,
+        9,
     ),
     "293f564c: the end of a watch brings the old document back": (
         (OtherPods, "_may_replace", takes_any_document),
@@ -52,7 +52,7 @@ DEFECTS = {
     "088d5fbc: a list comes from a cache that lags": (
         (Follower, "_is_past", lambda *_: False),
         "has returned",
-        1,
+        3,
     ),
     "6e4db63f: a document does not name the addresses that pods have lost": (
         (agent, "Head", lambda *fields, **more: Head(*fields, **more)._replace(retired={})),

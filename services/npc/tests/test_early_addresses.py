@@ -225,25 +225,6 @@ def test_address_that_a_status_has_taken_does_not_return_to_an_old_document(read
     assert reader.addresses() == {"old": ()}
 
 
-def test_former_release_takes_addresses_and_gives_them_back(reader):
-    def former(*addresses):
-        pods = [
-            {
-                "namespace": "shop",
-                "name": "web",
-                "labels": ["app", "web"],
-                "addresses": [a.to_bytes()],
-            }
-            for a in addresses
-        ]
-        reader.hear(A, zlib.compress(pb.NodePods(node="a", pods=pods).SerializeToString()))
-        return reader.addresses()["web"]
-
-    reader.api(pod("web", ONE))
-
-    assert [former(ONE), former(), former(ONE)] == [(ONE,), (), (ONE,)]
-
-
 @pytest.mark.parametrize("order", [1, -1])
 def test_pod_of_a_dead_node_loses_an_address_that_another_node_has_taken_over(reader, order):
     guest = replace(pod("guest", ONE), node="b")

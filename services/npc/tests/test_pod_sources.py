@@ -54,7 +54,6 @@ FAULTS = {
     "taint": (lambda s: s.node("a", publisher=A, is_agent_unready=True), RESTART_S),
     "partition": (lambda s: s.directory.reach({B}), RESTART_S),
     "lost document": (lambda s: s.directory.lose(A), RESTART_S),
-    "former release": (lambda s: s.mesh(A, version=0), RESTART_S),
     "no annotation": (lambda s: s.node("a"), RESTART_S),
     "new peer": (lambda s: s.node("a", publisher=PeerName(b"second")), RESTART_S),
     "foreign address": (lambda s: s.mesh(A, WEB, Pod(PodKey("x", "y"), {}, (AT_B,))), RESTART_S),
@@ -189,7 +188,7 @@ def test_start_waits_for_late_documents_but_not_for_long():
     assert scene.tick(1) == {ALL}
 
 
-def test_start_among_many_former_agents_lists_all_pods_at_once():
+def test_start_among_many_nodes_without_a_publisher_lists_all_pods_at_once():
     assert large(is_kubelet_unready=False).tick(has_mesh=False) == {ALL}
 
 

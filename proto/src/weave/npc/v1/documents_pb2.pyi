@@ -64,7 +64,7 @@ class NodePods(_message.Message):
         namespace: _builtins.str
         name: _builtins.str
         uid_checksum: _builtins.int
-        """CRC-32 of the kubelet's id of the pod. 0: unknown."""
+        """CRC-32 of the kubelet's id of the pod."""
         @_builtins.property
         def labels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """Alternating keys and values, sorted by key. A map takes twice as long to read."""
@@ -134,10 +134,10 @@ class NodePods(_message.Message):
     """Name of the Node in the Kubernetes cluster."""
     is_partial: _builtins.bool
     """Some pods did not fit. So a pod that is missing may still have its addresses.
-    Absent: the writer is of a release that leaves pods out without saying so.
+    A writer always sets it.
     """
     version: _builtins.int
-    """The resource version of the API server that the labels are of. 0: the writer does not say."""
+    """The resource version of the API server that the labels are of."""
     is_outdated: _builtins.bool
     """The writer has not followed the API server for 45 s, so later changes may be missing."""
     @_builtins.property

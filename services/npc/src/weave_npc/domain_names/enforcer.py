@@ -147,13 +147,10 @@ class DomainNames:
         try:
             found = await self._writer.lookups()
             self._counted = await self._writer.look(_over_rate)
-            # After a rollback, the file is older than what the former release has opened.
-            has_times = not found or await self._writer.look(lambda table: table.notes_unread())
         except OSError as error:
             log.warning("addresses of domain names are closed until the next lookup: %s", error)
         else:
-            times = self.times.read() if has_times else {}
-            self.lookups.resume(found, times, self._loop.time(), _ADOPTED_S)
+            self.lookups.resume(found, self.times.read(), self._loop.time(), _ADOPTED_S)
             self.keeper.in_use.resume(self._loop.time())
             self.times.save()
         await self._look()

@@ -137,12 +137,6 @@ class PolicyTable:
             if isinstance(each, Allowed)
         ]
 
-    def notes_unread(self) -> bool:
-        """Whether the table has the set for `take_unread`. Former releases remove it."""
-        from weave_npc.kernel.answer_rules import UNREAD
-
-        return UNREAD in self._set_names()
-
     def take_unread(self) -> list[bytes]:
         """How the questions begin whose answers have passed unread since the last call."""
         from weave_npc.kernel.answer_rules import UNREAD

@@ -174,5 +174,4 @@ def _read_document(each: gossip_pb2.Document) -> tuple[tuple[str, str], tuple[in
 
 
 def _read_peer(peer: gossip_pb2.Peer) -> tuple[PeerName, bool]:
-    # After a rollback the last document stays, and nothing would say that it is out of date.
-    return PeerName.parse(peer.name), peer.reachable and NPC_AWAY in peer.features
+    return PeerName.parse(peer.name), peer.reachable

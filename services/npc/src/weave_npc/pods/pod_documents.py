@@ -23,7 +23,6 @@ from weave_npc.core.sharing import shared_labels
 # A node with 250 pods writes 11 KiB. Gossip has 64 MiB for the large documents of all peers.
 MAX_DOCUMENT_BYTES = 64 << 10
 MAX_TEXT_BYTES = 1 << 20
-# Release 0.1.0 reads at most 1,024.
 MAX_PODS = 2048
 # One for each address family.
 _MAX_ADDRESSES = 2
@@ -110,11 +109,11 @@ class Reader:
 
 def _listing(payload: bytes) -> Listing:
     """Empty for an unreadable document."""
-    found: dict[tuple[str, str], tuple[int | Labels, Addresses]] = {}
+    found: dict[tuple[str, str], tuple[int, Addresses]] = {}
     with suppress(Invalid, ValueError):
         for pod in _unpack(payload).pods:
-            sign = pod.uid_checksum or _labels(tuple(pod.labels))
-            found[pod.namespace, pod.name] = sign, _addresses(pod.addresses[:_MAX_EARLY_ADDRESSES])
+            addresses = _addresses(pod.addresses[:_MAX_EARLY_ADDRESSES])
+            found[pod.namespace, pod.name] = pod.uid_checksum, addresses
     return found
 
 

@@ -29,7 +29,7 @@ def identity(pod: Pod) -> tuple[str, str, str]:
 def listed(pod: Pod, listing: Listing) -> Addresses:
     """The addresses that a document gives to this pod, and not to another one with its name."""
     sign, addresses = listing.get(pod.key[:2], (0, ()))
-    return addresses if sign in (checksum(pod.uid), pod.labels) else ()
+    return addresses if sign == checksum(pod.uid) else ()
 
 
 def held(pods: Mapping[PodKey, Pod], listing: Listing) -> Listing:

@@ -101,9 +101,6 @@ class OtherPods:
             if old != new and (new or not present.head.is_partial):
                 more[identity(pod)] = documents.owned(present.peer, without(old, new))
         self._marks.lose(node, more)
-        # Without a version, a new document is the only sign that the node has caught up.
-        if not present.head.version:
-            self._marks[node] = self._marks[node]._replace(contradicted=0)
 
     def displace(self, holders: Sequence[Pod], address: Prefix, own_node: str) -> set[str]:
         """Takes an address from the pods of nodes that do not own it, and returns these nodes."""
@@ -137,7 +134,7 @@ class OtherPods:
             return Doubt.LATE
         if document.head.is_partial or document.head.is_outdated or document.peer in self.away:
             return Doubt.WRONG
-        if node.is_agent_unready or not document.head.version:
+        if node.is_agent_unready:
             return Doubt.UNRELIABLE
         is_late = document.is_behind or document.is_lost or document.peer not in self.reached
         return Doubt.LATE if is_late or not self._documents.is_whole(document) else None
@@ -155,9 +152,9 @@ class OtherPods:
         return bool(document and self._documents.owned(document.peer, [address]))
 
     def _is_recent(self, document: Document) -> bool:
-        """Whether it is not older than the pods in force. A former release does not say."""
+        """Whether it is not older than the pods in force."""
         version, mark = document.head.version, self._marks[document.head.node]
-        is_recent = not version or version >= mark.version or document.stamp == mark.agreed
+        is_recent = version >= mark.version or document.stamp == mark.agreed
         return is_recent and not document.is_behind
 
     def _may_replace(self, node: str, snapshot: Snapshot | None) -> bool:
@@ -166,8 +163,8 @@ class OtherPods:
             return document is None and self._trusts_all
         version = document.head.version
         if self._trusts_all:
-            return snapshot is None or not version or version > snapshot.version
-        if document.peer != self._nodes[node].publisher or not version:
+            return snapshot is None or version > snapshot.version
+        if document.peer != self._nodes[node].publisher:
             return False
         return not snapshot or (version > snapshot.version and self._documents.is_whole(document))
 
@@ -196,9 +193,9 @@ class OtherPods:
             if (had := mark.lost.get(identity(pod)))
         }
         lost = joined(self._documents.retired(document), earlier)
-        if document and (version := document.head.version) < max(1, mark.contradicted):
-            # A contradicted document gives no more addresses. A former one may have other labels.
-            listing = {**({} if version < mark.contradicted else listing), **held(before, listing)}
+        if document and document.head.version < mark.contradicted:
+            # A contradicted document gives no more addresses.
+            listing = held(before, listing)
         found, is_contradicted = corrected(pods, lost, listing, owned)
         contradicted = snapshot.version if is_contradicted else mark.contradicted
         return found, Mark(snapshot.version, lost, contradicted=contradicted)
