@@ -36,9 +36,9 @@ def entry(name, address, project=NO_PROJECT, **more):
 def table():
     """The host with staging's database is down."""
     table = Table("weave.local")
-    table.reachable = {SELF, "far", "old"}
+    table.reachable = {SELF, "far"}
     far = [
-        entry("db", "10.32.0.2", PROD, container="0123456789ab"),
+        entry("db", "10.32.0.2", PROD, container="0123456789ab", primary=True),
         entry("db", "fd00::2", PROD),
         entry("prod-db-1", "10.32.0.2", PROD, container="0123456789ab", primary=True),
         entry("a-long-alias-of-db", "10.32.0.2", PROD),
@@ -50,7 +50,6 @@ def table():
     ]
     table.put("far", *codec.read_names(codec.write_names(far)))
     table.put(SELF, [entry("api", "10.33.2.2", STAGING, subnet=BLUE)])
-    table.put("old", [entry("web", "10.32.0.4", UNKNOWN_PROJECT)])
     claims = [Claim(STAGING, digest(f"{each}.weave.local")) for each in ("db", "api", "web")]
     table.put("down", *codec.read_names(codec.write_names([], claims)))
     return table
@@ -65,7 +64,6 @@ def table():
         ("bridge of staging", "db.weave.local", "OURS"),
         ("staging", "cache", "OURS 10.32.0.3"),
         ("staging", "prod-db-1", "OURS 10.32.0.2"),
-        ("staging", "web", "OURS 10.32.0.4"),
         ("veteran", "cache", "OURS"),
         ("starting", "db", "UNKNOWN"),
         ("starting", "cache", "OURS 10.32.0.3"),

@@ -37,8 +37,8 @@ class Origin(NamedTuple):
     container_id: str
 
     def within(self, subnets: Iterable[Prefix]) -> tuple[str, str]:
-        """Network and id of the key. All isolated attachments have the network of `weave attach`,
-        which former routers also isolate. So the id names Docker or podman."""
+        """Network and id of the key. All isolated attachments have the network of `weave attach`.
+        So the id names Docker or podman."""
         network = network_of(subnets)
         return self if network == NETWORK else (network, f"{self.network}.{self.container_id}")
 

@@ -138,8 +138,7 @@ class Lookup:
         if private:
             entries = [each for each in entries if each.project == project > NO_PROJECT]
         elif self._is_own(name):
-            # Hiding the entries of f2279f30 would split a project during an upgrade.
-            entries = [each for each in entries if each.project in (project, UNKNOWN_PROJECT)]
+            entries = [each for each in entries if each.project == project]
         values = list(dict.fromkeys(each.address for each in entries)) or private
         # A document that is still to come may have the name, or a claim of it.
         is_foreign = project != NO_PROJECT and any(each.project != project for each in entries)

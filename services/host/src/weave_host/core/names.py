@@ -13,7 +13,7 @@ MAX_NAMES = 2048
 MAX_TOTAL = 50_000
 # This host as a peer of the table. Its names need no gossip, and always have room.
 SELF = ""
-# A project is a hash of its name, or one of these. f2279f30 does not tell the project.
+# A project is a hash of its name, or one of these.
 UNKNOWN_PROJECT, NO_PROJECT = 0, 1
 _SHORT_ID = re.compile(r"[0-9a-f]{12}")
 _MAX_LENGTH = 253
@@ -127,7 +127,6 @@ class Table:
 
     def _words(self, entry: Entry) -> set[str]:
         words = {entry.name, entry.address}
-        # f2279f30 marks no entry as primary.
-        if _SHORT_ID.fullmatch(entry.container) and (entry.primary or not entry.project):
+        if _SHORT_ID.fullmatch(entry.container) and entry.primary:
             words.add(f"{entry.container}.{self.domain}")
         return words

@@ -38,7 +38,7 @@ _SOCKET = Path(f"/run/docker/plugins/{DRIVER}.sock")
 _NAMESPACES = Path("/run/netns")
 _LABEL = "com.docker.network."
 _PROTOCOLS = {6: "tcp", 17: "udp"}
-# Begins the id of an isolated pool. A former driver takes `:` for IPv6, and fails.
+# Begins the id of an isolated pool. dockerd stores that id.
 _ISOLATED = "isolated:"
 # Ours, and the one that dockerd may remember from Weave Net.
 _SPACES = NAME, "weavelocal"
@@ -63,7 +63,7 @@ class Driver:
         spaces = {"LocalDefaultAddressSpace": NAME, "GlobalDefaultAddressSpace": NAME}
         calls: plugin_server.Calls = {
             "Plugin.Activate": {"Implements": ["NetworkDriver", "IpamDriver"]},
-            # After a rollback, the former driver needs it.
+            # With this, dockerd chooses the MAC address of an endpoint.
             "IpamDriver.GetCapabilities": {"RequiresMACAddress": True},
             "IpamDriver.GetDefaultAddressSpaces": spaces,
             "IpamDriver.RequestPool": self._request_pool,

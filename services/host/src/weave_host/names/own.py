@@ -79,7 +79,7 @@ class OwnNames:
 
     def _entries(self, key: str) -> Iterator[Entry]:
         ends, first = self.ends(key), self._names(key)[:1]
-        # All projects accept an entry without a project, which only f2279f30 should write.
+        # On a host with 0.4.0, all projects would accept an entry of an unknown project.
         container, project = self.id_of(key)[:12], self.project(key) or NO_PROJECT
         for name, address in self._current(key):
             is_primary = name in first and address in ends
