@@ -280,12 +280,3 @@ def test_dry_run_without_a_node_is_sure_only_of_a_broken_call(plugin, dry_run, e
     found, lines = plugin(f"{dry_run} --node=n3", Answer(IN_SHOP, record(*edges)))
 
     assert (found, lines[-1]) == (status, "  no record came from n3")
-
-
-def test_dry_run_cannot_tell_with_an_agent_without_a_record(cluster, dry_run):
-    old = Done(2, "", "weave: error: unrecognized arguments: --output=record")
-    cluster.answer = lambda _: old if "--output=record" in cluster.asked[-1] else Done(0, "a", "")
-
-    status, text = cluster.run("--node=n1", *dry_run.split())
-
-    assert (status, "n1: the agent is too old" in text) == (2, True)

@@ -39,7 +39,7 @@ def pod(name, node, namespace="shop", container="weave", phase="Running", **spec
 
 @pytest.fixture
 def cluster(monkeypatch, capsys):
-    """n2 has an older agent, n3 is down, and n4 has no agent."""
+    """On n2 only cni-shim runs, n3 is down, and n4 has no agent."""
     chosen = {"matchLabels": {"name": "next"}}
     template = {"spec": {"containers": [{"command": ["weave_gossip"]}]}}
     wanted = {"desiredNumberScheduled": 4}
@@ -344,24 +344,13 @@ def test_report_hides_variables_that_are_not_declared_harmless(name):
 
 def test_record_of_the_others_remains_and_names_the_missing_nodes(cluster, weave):
     told = weave("flows", "--since=1h", "--output=record").out
-    old = Done(2, "", "weave flows: error: argument -o/--output: invalid choice: 'record'")
-    cluster.answer = {"a1": Done(0, told, ""), "a2": old}.get
+    failed = Done(2, "", "npc does not answer")
+    cluster.answer = {"a1": Done(0, told, ""), "a2": failed}.get
 
     status, text = cluster.run("flows", "-n", "shop", "--since", "1h")
 
     assert status == 2
     assert text.splitlines()[1].split()[:3] == ["shop/web", "shop/db:5432", "41"]
     assert "recorded from 1970-01-01 01:00:00 UTC to 1970-01-01 02:00:00 UTC" in text
-    assert "no answer from n2: the agent is too old for this question" in text
+    assert "no answer from n2: npc does not answer" in text
     assert "no answer from n3: the node is down" in text
-
-
-def test_dry_run_asks_a_former_agent_without_the_record(cluster, tmp_path):
-    (file := tmp_path / "given").write_text('{"kind": "NetworkPolicy"}')
-    old = Done(2, "", "weave: error: unrecognized arguments: --output=record")
-    new = Done(1, "note: standard input: document 1 counts", "")
-    cluster.answer = lambda _: old if "--output=record" in cluster.asked[-1] else new
-
-    status, text = cluster.run("policy", "dry-run", "-n", "shop", "--node=n1", str(file))
-
-    assert (status, f"note: {file}: document 1 counts" in text) == (1, True)

@@ -156,18 +156,18 @@ def test_staged_lists_names_first_and_by_their_domain(node, weave):
     ]
 
 
-def test_staged_of_a_cluster_is_the_sum_and_names_an_old_agent(cluster, node, weave):
+def test_staged_of_a_cluster_is_the_sum_and_names_a_failing_agent(cluster, node, weave):
     cluster.objects.append(pod("a5", "n5", "net"))
     node.answers["npc", "ListDrops"] = staged({"domain": NAME})
     new = Done(0, weave("policy", "staged", "-ojson").out, "")
-    old = Done(2, "", "weave policy: error: argument QUESTION: invalid choice: 'staged'")
-    cluster.answer = lambda agent: old if agent == "a2" else new
+    failed = Done(2, "", "npc does not answer")
+    cluster.answer = lambda agent: failed if agent == "a2" else new
 
     status, text = cluster.run("policy", "staged")
 
     assert status == 2
     assert text.splitlines()[2].split() == [NAME, "443/TCP", "4"]
-    assert "n2: the agent is too old" in text
+    assert "n2: npc does not answer" in text
 
 
 @pytest.mark.parametrize(
@@ -182,19 +182,6 @@ def test_plugin_takes_objects_before_domains(cluster, verb, word, passed):
 
     [(agent, *_, destination, _)] = cluster.asked
     assert (agent, destination) == ("a2", passed)
-
-
-@pytest.mark.parametrize(
-    ("more", "said"),
-    [("", "its agent is too old"), (". For a domain name, give its address", "give its address")],
-)
-def test_plugin_names_an_agent_that_knows_no_domains(cluster, more, said):
-    cluster.answer = lambda _: Done(2, "", f"ERROR: {NAME!r} is neither namespace/pod nor{more}")
-
-    status, text = cluster.run("why", "-n", "shop", "web", NAME, "443")
-
-    assert status == 2
-    assert said in text.splitlines()[1]
 
 
 def test_plugin_needs_no_list_of_objects_for_a_name_with_a_final_dot(cluster, monkeypatch):

@@ -45,15 +45,8 @@ def test_why_says_that_the_path_is_encrypted(pods: FakeNode, weave: Weave) -> No
     )
 
 
-@pytest.mark.parametrize(
-    ("cause", "text"),
-    [
-        (pb.PATH_CAUSE_REFUSED_HERE, "dropped by inet fw forward"),
-        # A router of a former release.
-        (pb.PATH_CAUSE_UNSPECIFIED, "refused here by inet fw forward"),
-    ],
-)
-def test_why_knows_a_refusal_of_this_host_by_its_cause(pods, weave, cause, text):
+def test_why_knows_a_refusal_of_this_host_by_its_cause(pods, weave):
+    cause, text = pb.PATH_CAUSE_REFUSED_HERE, "dropped by inet fw forward"
     path = pods.answers["router", "GetStatus"].paths[0]
     path.state, path.cause, path.last_error = pb.PATH_STATE_FAILED, cause, text
 
@@ -241,7 +234,7 @@ def test_why_reports_a_pod_that_no_node_has(pods: FakeNode, weave: Weave) -> Non
             ["shop/web", "shop/else"],
             "found no pod shop/else; no answer came from the router of n2, n3",
         ),
-        (["shop/web", "shop/else"], "older releases resolve no names"),
+        (["shop/web", "shop/else"], "check its name, or use its address"),
         (["shop/web", "fd00::1"], "have no address family in common"),
         ([REMOTE, OF_N3], "neither end is on this node: run the command on n2"),
     ],

@@ -84,7 +84,7 @@ def dropped(chain: str, rule: str) -> Packet:
     ("rule", "words"),
     [
         ('tcp dport 443 drop comment "no pod may go there"', " on purpose: no pod may go there."),
-        # A former release writes no comments, and nft may be unable to list the rule.
+        # A rule may lack a comment, and nft may be unable to list the rule.
         ("tcp dport 443 drop", " by the rule `tcp dport 443 drop`."),
         ("", "."),
     ],

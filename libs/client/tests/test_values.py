@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 
-import pytest
-
 import weave_client
 from libs.client.tests.both_clients import Ask, peer, peer_events
 from weave.gossip.v1 import gossip_pb2
@@ -84,38 +82,6 @@ def test_path_has_a_cause_for_each_code_whatever_the_text() -> None:
     paths = [pb.GetStatusResponse.Path(cause=code, last_error="refused here") for code in codes]
 
     assert [Cause.NONE, *(read_path(path).cause for path in paths)] == list(Cause)
-
-
-@pytest.mark.parametrize(
-    ("text", "cause"),
-    [
-        ("", Cause.NONE),
-        ("refused here by inet fw forward", Cause.REFUSED_HERE),
-        ("probes are refused by inet fw output", Cause.PROBES_REFUSED),
-        ("no answer through the tunnel", Cause.NO_ANSWER),
-        ("no answer through the tunnel yet", Cause.NO_ANSWER_YET),
-        ("the peer accepts only encrypted packets", Cause.NEEDS_ENCRYPTION),
-        ("something else", Cause.OTHER),
-    ],
-)
-def test_path_of_a_former_router_gets_the_cause_of_its_text(text: str, cause: Cause) -> None:
-    assert read_path(pb.GetStatusResponse.Path(last_error=text)).cause is cause
-
-
-@pytest.mark.parametrize(
-    ("kind", "is_encrypted", "transport"),
-    [
-        (pb.PATH_KIND_VXLAN, False, "vxlan"),
-        (pb.PATH_KIND_VXLAN, True, "wireguard"),
-        (pb.PATH_KIND_SLEEVE, True, "wireguard"),
-        (pb.PATH_KIND_RELAY, True, "relay"),
-        (pb.PATH_KIND_NONE, False, "blocked"),
-    ],
-)
-def test_path_of_a_former_router_gets_the_transport_of_its_kind(kind, is_encrypted, transport):
-    told = pb.GetStatusResponse.Path(kind=kind, encrypted=is_encrypted)
-
-    assert read_path(told).transport == transport
 
 
 def test_path_can_be_made_with_the_arguments_of_former_releases() -> None:

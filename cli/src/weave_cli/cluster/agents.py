@@ -19,7 +19,7 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 _WEAVE = "from weave_cli.__main__ import main; sys.exit(main())"
-# Both reach all sockets. Agents of 0.1.0 have only the second.
+# Both reach all sockets. The second serves while the first does not run.
 _CONTAINERS = ("weave", "cni-shim")
 _ATTEMPTS = 3
 # In the API server's refusal.

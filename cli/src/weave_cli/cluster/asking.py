@@ -12,8 +12,6 @@ from weave_cli.console.terminal import warn
 from weave_cli.policies import policy_files
 
 _DOCUMENT = re.compile(r"standard input: document (\d+)")
-_TOO_OLD = re.compile(r"invalid choice: '(staged|record)'|unrecognized arguments: ")
-TOO_OLD = "the agent is too old for this question"
 
 
 def ask_all(
@@ -21,22 +19,20 @@ def ask_all(
     words: Sequence[str],
     take: Callable[[str, str], None],
     documents: Sequence[policy_files.Document] = (),
-    nodes: Sequence[str] = (),
 ) -> tuple[int, dict[str, str]]:
-    """Gives the output of each node, or of these, to `take`, which may raise Unusable. Returns the
+    """Gives the output of each node to `take`, which may raise Unusable. Returns the
     highest exit status, and the cause for each node without an answer."""
 
     stdin = "".join(map(_as_yaml, documents))
     status, missing = 0, {}
-    answers = agents.each(lambda n: agents.answer(n, *words, stdin=stdin), nodes or agents.nodes)
+    answers = agents.each(lambda n: agents.answer(n, *words, stdin=stdin), agents.nodes)
     for node, done in answers:
         try:
             if isinstance(done, Unusable):
                 raise done
             take(node, done.out)
         except Unusable as error:
-            cause = with_places(str(error), documents)
-            missing[node] = TOO_OLD if _TOO_OLD.search(cause) else cause
+            missing[node] = with_places(str(error), documents)
             continue
         status = max(status, done.status)
         if done.err:

@@ -288,7 +288,7 @@ class _Run:
     def _without(self, switch: str) -> dict[str, str]:
         """The nodes whose agents do not turn a feature on, each with that reason."""
         return {
-            _node(pod): "it is off, or the agent is too old"
+            _node(pod): "it is off"
             for pod in self._pods
             if variables(self._agent(pod)).get(switch) != "true"
         }

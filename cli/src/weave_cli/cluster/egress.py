@@ -9,7 +9,7 @@ from weave_cli.diagnosis.egress import FAILED, OWN, REACHED, Entry, by_title, fe
 from weave_cli.migration.objects import variables
 from weave_kubernetes.answers import Object
 
-_LACKS = "where the pods leave with the address of the node: an agent is too old or not updated yet"
+_LACKS = "where the pods leave with the address of the node: an agent is not updated yet"
 
 
 def is_wanted(daemonset: Object) -> bool:

@@ -29,7 +29,6 @@ class End(NamedTuple):
     word: str
     node: str = ""
     port: str = ""
-    is_domain: bool = False
 
 
 class _Missing(Unusable):
@@ -56,14 +55,14 @@ def resolve(
     is_domain = domains and bool(as_domain(word))
     # No object has such a name, so this needs no right to list objects.
     if is_domain and word.endswith("."):
-        return End(word, "", port, is_domain=True)
+        return End(word, "", port)
     try:
         found = _find(agents, word, namespace, services=services)
     except Unusable as error:
         if not is_domain:
             raise
         if isinstance(error, _Missing):
-            return End(word, "", port, is_domain=True)
+            return End(word, "", port)
         raise Unusable(f"{error}; if {word} is a domain name, end it with a dot") from error
     title = f"{found['kind']} {full_name(found)}"
     if found["kind"] == "Service":

@@ -35,9 +35,7 @@ def connection(agents: Agents, options: argparse.Namespace) -> int:
         try:
             done = agents.answer(node, *verb, source.word, target.word, target.port)
         except Unusable as error:
-            is_unknown = target.is_domain and f"{target.word!r} is neither" in str(error)
-            is_old = is_unknown and "domain name" not in str(error)
-            warn(f"{node}: {'its agent is too old for domain names' if is_old else error}")
+            warn(f"{node}: {error}")
         else:
             warn(f"{node} answers:")
             say(done.out.rstrip())

@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar
 import msgspec
 
 from weave_cli.cluster.agents import Agents
-from weave_cli.cluster.asking import TOO_OLD, ask_all, told, with_places
+from weave_cli.cluster.asking import ask_all, told, with_places
 from weave_cli.cluster.names import own_namespace
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
@@ -74,7 +74,7 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
     tried = try_on_all(agents, documents, added)
     if options.recorded:
         silent = set(agents.nodes) - {each.node for each in tried.records}
-        missing = {node: tried.missing.get(node, TOO_OLD) for node in sorted(silent)}
+        missing = {node: tried.missing.get(node, "it sent no record") for node in sorted(silent)}
         text = "\n".join(tried.paragraphs)
         return breaking.show(text, documents, tried.records, options.limit, missing, _born(agents))
     for paragraph in tried.paragraphs:
@@ -116,21 +116,14 @@ def try_on_all(
     paragraphs: dict[str, None] = {}
     records: list[Record] = []
 
-    def take_text(_: str, text: str) -> None:
-        paragraphs.update(dict.fromkeys(with_places(text, documents).strip().split("\n\n")))
-
-    def take(node: str, out: str) -> None:
+    def take(_: str, out: str) -> None:
         answer = _decoded(out, Answer)
-        take_text(node, answer.text)
+        paragraphs.update(dict.fromkeys(with_places(answer.text, documents).strip().split("\n\n")))
         records.append(answer.record)
 
-    asked = ["policy", "dry-run", "-", *added]
-    status, missing = ask_all(agents, [*asked, f"--output={listing.RAW}"], take, documents)
-    if old := {node: cause for node, cause in missing.items() if cause == TOO_OLD}:
-        former, lacking = ask_all(agents, asked, take_text, documents, list(old))
-        status = max(status, former)
-        missing = {node: missing[node] for node in missing.keys() - old.keys()} | lacking
-    joined = join(records, "", old, _born(agents))
+    asked = ["policy", "dry-run", "-", *added, f"--output={listing.RAW}"]
+    status, missing = ask_all(agents, asked, take, documents)
+    joined = join(records, born=_born(agents))
     return Tried(status, missing, list(paragraphs), joined, records)
 
 

@@ -58,7 +58,7 @@ def status(answers: Answers) -> str:
 
 
 def entries(answers: Answers) -> list[Entry]:
-    """Those of the router. An older one has none."""
+    """Those of the router."""
     states = {path.peer: path.state for path in paths_of(answers)}
 
     def holder(peer: router_pb2.EgressPeer) -> Holder:

@@ -29,18 +29,6 @@ from weave_client.values import (
 
 V = TypeVar("V")
 
-# Routers up to f2279f30 send no cause. Their faults begin with these words.
-_FORMER_FAULTS = (
-    ("the peer has no underlay address", Cause.NO_ADDRESS),
-    ("the peer accepts only encrypted packets", Cause.NEEDS_ENCRYPTION),
-    ("the peer has not published its mode", Cause.MODE_UNKNOWN),
-    ("no answer through the tunnel yet", Cause.NO_ANSWER_YET),
-    ("no answer through the tunnel", Cause.NO_ANSWER),
-    ("the tunnel only carries packets below", Cause.TOO_NARROW),
-    ("refused here", Cause.REFUSED_HERE),
-    ("probes are refused", Cause.PROBES_REFUSED),
-)
-
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[V]):
@@ -189,11 +177,10 @@ def _peer(
 
 
 def read_path(found: router_pb2.GetStatusResponse.Path) -> Path:
-    """The path in a message of a router, also of a former release."""
-    kind = _word(router_pb2.PathKind, found.kind, "PATH_KIND_")
+    """The path in a message of a router."""
     return Path(
         peer=found.peer,
-        kind=kind,
+        kind=_word(router_pb2.PathKind, found.kind, "PATH_KIND_"),
         state=_word(router_pb2.PathState, found.state, "PATH_STATE_"),
         via=found.via,
         is_encrypted=found.encrypted,
@@ -202,7 +189,7 @@ def read_path(found: router_pb2.GetStatusResponse.Path) -> Path:
         loss_percent=found.loss_percent,
         fault=found.last_error,
         cause=_cause(found),
-        transport=_transport(found, kind),
+        transport=_word(router_pb2.Transport, found.transport, "TRANSPORT_"),
         underlay_address=found.underlay_address,
         udp_port=found.udp_port,
         not_encrypted_reason=found.not_encrypted_reason,
@@ -212,22 +199,10 @@ def read_path(found: router_pb2.GetStatusResponse.Path) -> Path:
 
 
 def _cause(found: router_pb2.GetStatusResponse.Path) -> Cause:
-    if found.cause:
-        word = _word(router_pb2.PathCause, found.cause, "PATH_CAUSE_")
-        return Cause.__members__.get(word.upper(), Cause.OTHER)
-    if not found.last_error:
+    if not found.cause:
         return Cause.NONE
-    known = (cause for text, cause in _FORMER_FAULTS if found.last_error.startswith(text))
-    return next(known, Cause.OTHER)
-
-
-def _transport(found: router_pb2.GetStatusResponse.Path, kind: str) -> str:
-    if found.transport:
-        return _word(router_pb2.Transport, found.transport, "TRANSPORT_")
-    # Routers up to 7e9261b2 send none.
-    if found.encrypted and kind in ("vxlan", "sleeve"):
-        return "wireguard"
-    return "blocked" if kind == "none" else kind
+    word = _word(router_pb2.PathCause, found.cause, "PATH_CAUSE_")
+    return Cause.__members__.get(word.upper(), Cause.OTHER)
 
 
 def _drop(found: npc_pb2.WatchDropsResponse) -> Drop:

@@ -160,7 +160,6 @@ def _dropped(chain: Packet.Chain, node: str, what: str) -> Step:
     reason = f" by the rule `{chain.rule}`" if chain.rule else ""
     if not _OWN_CHAIN.match(chain.name):
         return stops(PART, text + reason, _FIREWALL)
-    # The rules of a former release have no comments.
     if comment := _COMMENT.search(chain.rule):
         reason = f" on purpose: {comment[1]}"
     advice = f"This rule belongs to weave-net. If it should not match, run `weave verify` on {node}"

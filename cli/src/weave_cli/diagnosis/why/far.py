@@ -20,7 +20,7 @@ from weave_model.prefix import Prefix
 
 TOPIC_QUESTIONS = "inspections"
 TOPIC_ANSWERS = "inspected"
-# An older router, or one that is down, does not answer.
+# A router that is down does not answer.
 _ANSWER_S = 3.0
 # The other router waits for its turn and for the connection.
 _TRACE_S = 8.0

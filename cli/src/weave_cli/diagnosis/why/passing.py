@@ -17,7 +17,7 @@ from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError
 TOPIC_QUESTIONS, TOPIC_ANSWERS = "why-1", "because-1"
 # The trace of a silent tunnel takes half a minute.
 LIMIT_S = 50.0
-# An older node does not answer.
+# A node that is down does not answer.
 _RECEIPT_S = 3.0
 
 

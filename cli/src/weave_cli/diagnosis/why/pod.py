@@ -165,7 +165,7 @@ def _on_host(case: Case, pod: End, view: pb.InspectResponse, other: End) -> list
             advice = f"The pod has {other.item.attachment.mac}, so the neighbour entry is wrong"
             return [stops("routes", text, f"{advice}. {remedies.of_node(case, other)}")]
     elif far.place is Place.REMOTE_POD and other.place in (Place.POD, Place.REMOTE_POD):
-        # An older router names no device. On a direct path, IPv6 takes the tunnel.
+        # On a direct path, IPv6 takes the tunnel.
         is_right = not (path and path.device) or hop.interface in (path.device, path.tunnel_device)
     else:
         is_right = True

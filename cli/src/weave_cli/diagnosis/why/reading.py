@@ -115,8 +115,7 @@ def on_other_nodes(
     if "/" not in pod:
         others = "an address, a container, a node or 'outside'"
         raise Unusable(f"{pod!r} is neither namespace/pod nor {others}{reason}")
-    advice = "check its name, or use its address. Routers of older releases resolve no names"
-    raise Unusable(f"found no pod {pod}{reason}: {advice}")
+    raise Unusable(f"found no pod {pod}{reason}: check its name, or use its address")
 
 
 def _after_masquerade(node: Node, ends: Ends, case: Case) -> Case:

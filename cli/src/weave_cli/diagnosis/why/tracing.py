@@ -41,7 +41,7 @@ def attempt(node: Node, case: Case) -> Trace | None:
 
 def lost_size(node: Node, case: Case) -> int:
     """The size of packets that get lost without an error, although small ones arrive. 0: none."""
-    # As large as programs of the pod send. An older router may not name the pod's MTU.
+    # As large as programs of the pod send.
     item, router = case.source.item, case.answers.router
     size = (item.attachment.mtu if item else 0) or (router.mtu if router else 0)
     if case.source.place is not Place.POD or not size:

@@ -166,6 +166,7 @@ def router_status() -> router_pb2.GetStatusResponse:
             path(
                 peer=N2,
                 kind=router_pb2.PATH_KIND_VXLAN,
+                transport=router_pb2.TRANSPORT_VXLAN,
                 underlay_address="10.99.0.2",
                 mtu=1450,
                 rtt_s=0.00043,
@@ -176,6 +177,7 @@ def router_status() -> router_pb2.GetStatusResponse:
             path(
                 peer=N3,
                 kind=router_pb2.PATH_KIND_VXLAN,
+                transport=router_pb2.TRANSPORT_VXLAN,
                 last_error="no answer through the tunnel",
                 cause=router_pb2.PATH_CAUSE_NO_ANSWER,
                 state=router_pb2.PATH_STATE_FAILED,

@@ -143,7 +143,7 @@ COMMENTS = {
     (5, 3, 2, 3): ' No packet passes now.\n',
     (5, 3, 2, 4): ' Unknown, because a firewall refuses the probes. Packets of pods may pass.\n',
     (5, 4): ' The fault of a path. Programs decide by it, because the text in `last_error` may change.\n',
-    (5, 4, 2, 0): ' There is no fault, or the router is of a release that sends no cause.\n',
+    (5, 4, 2, 0): ' There is no fault.\n',
     (5, 4, 2, 1): ' The peer has no underlay address of its own in a family of this node.\n',
     (5, 4, 2, 2): ' The peer accepts only encrypted packets, and this node cannot send them.\n',
     (5, 4, 2, 3): ' The peer has not published its mode of encryption.\n',

@@ -142,7 +142,7 @@ class _PathCause:
 class _PathCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PathCause.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PATH_CAUSE_UNSPECIFIED: _PathCause.ValueType  # 0
-    """There is no fault, or the router is of a release that sends no cause."""
+    """There is no fault."""
     PATH_CAUSE_NO_ADDRESS: _PathCause.ValueType  # 1
     """The peer has no underlay address of its own in a family of this node."""
     PATH_CAUSE_NEEDS_ENCRYPTION: _PathCause.ValueType  # 2
@@ -164,7 +164,7 @@ class PathCause(_PathCause, metaclass=_PathCauseEnumTypeWrapper):
     """The fault of a path. Programs decide by it, because the text in `last_error` may change."""
 
 PATH_CAUSE_UNSPECIFIED: PathCause.ValueType  # 0
-"""There is no fault, or the router is of a release that sends no cause."""
+"""There is no fault."""
 PATH_CAUSE_NO_ADDRESS: PathCause.ValueType  # 1
 """The peer has no underlay address of its own in a family of this node."""
 PATH_CAUSE_NEEDS_ENCRYPTION: PathCause.ValueType  # 2
