@@ -124,12 +124,11 @@ test-system: system build front-end ## Tests of the kernel, labs, simulations, t
 test-feature: setup ## All tiers of one feature: NAME=egress; needs root, Go and micromamba
 	@$(BIN)/python -m tests.features '$(NAME)' --list >/dev/null
 	@$(MAKE) --no-print-directory system build front-end
-	scripts/install-debian-packages browser visitor workloads loads multicast resolvers upgrade model
+	scripts/install-debian-packages browser visitor workloads loads multicast resolvers model
 	export KUBE_BIN_DIR=$${KUBE_BIN_DIR:-$$(scripts/download-kubernetes)} MAKEFLAGS= ARGS= && \
 		$(BIN)/python -m tests.features '$(NAME)' -n $(WORKERS) --dist loadgroup $(ARGS)
 
 test-upgrade: system build ## Upgrade a running lab from the last release, or from FROM=COMMIT, and go back; needs root; NIGHTLY=1 adds plain hosts, the path over TCP, `direct` and a large cluster
-	$(if $(FROM),scripts/install-debian-packages upgrade)
 	$(if $(FROM),UPGRADE_FROM=$(FROM)) $(PYTEST) -n $(WORKERS) --dist loadgroup -rfEP $(if $(NIGHTLY),,-m 'not nightly') tests/upgrade $(ARGS)
 
 test-disturbances: system build ## Seeded pairs of disturbances of a host, against all promises; needs root; SEED=1 PAIRS=200 VARIANT=plain|encryption|fast-path; CASES='ufw no-npc+nftables' runs these instead
@@ -148,7 +147,7 @@ test-workloads-debian-kernel: system build ## The same on hosts with a bond or a
 	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 \
 		$(PYTEST) -v -p no:cacheprovider --color=no --tb=short tests/workloads/on_debian_kernel.py "$(ARGS)"
 
-test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, older releases, full conformance: hours; PARTS='model simulations'
+test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, upgrades, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
 
 test-arm64: root setup ## Two nodes with policies, from the arm64 image in QEMU; needs root and Go

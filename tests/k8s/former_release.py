@@ -33,16 +33,9 @@ def built():
         (tree / ".venv").symlink_to(sys.prefix)
         (tree / ".git/info").mkdir(exist_ok=True)
         (tree / ".git/info/exclude").write_text(".venv\n.built\n")
-        # Up to 0694ada8, this script installs 30 packages, and removes those that conflict.
-        installer = "scripts/install-debian-packages"
-        subprocess.run([ROOT / installer, "image", "base", "front-end"], check=True)
-        hide = ["git", "-C", tree, "update-index", "--skip-worktree", installer]
-        subprocess.run(hide, check=True)
-        (tree / installer).write_text("#!/bin/sh\n")
         # The tag of the file VERSION would replace the image of the working tree on the nodes.
         one_tag = os.environ | {"ONE_TAG": "1"}
         subprocess.run([tree / "scripts" / "build-images"], env=one_tag, check=True)
         (tree / ".built").touch()
-    # Up to 7e9261b2, a build packed no chart.
-    chart = next(tree.glob("build/images/*.tgz"), tree / "charts/weave-net")
+    (chart,) = tree.glob("build/images/*.tgz")
     return FormerRelease(chart, tree / "build/images/weave-net.tar")

@@ -46,7 +46,7 @@ def test_old_pods_do_not_get_addresses_that_a_later_claim_takes() -> None:
 
 @pytest.mark.parametrize("epoch", [FIRST, Epoch(1)])
 def test_request_of_a_removed_peer_gets_no_block(epoch: Epoch) -> None:
-    """The request may be late. Release 0.1.0 also asks for a life that it has not registered."""
+    """The request may be late."""
     world = back_without_coordination(pods=0)
 
     world.peers[2].message_received(peer_name(1), SpaceRequest(Prefix.parse("10.0.0.0/28"), epoch))

@@ -3,7 +3,6 @@
 The interpreter decides from which release its generated code is.
 """
 
-import ipaddress
 import json
 import sys
 
@@ -14,17 +13,10 @@ from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.router.v1 import router_pb2, router_pb2_grpc
 
 
-def text(prefix):
-    """8b88488 has bytes where later releases have text."""
-    if not isinstance(prefix, str):
-        prefix = (prefix.address, prefix.length)
-    return str(ipaddress.ip_interface(prefix))
-
-
 def holder(item):
     return {
         "pod": [item.workload.namespace, item.workload.name, item.workload.uid],
-        "addresses": [text(each) for each in item.addresses],
+        "addresses": list(item.addresses),
         "generation": item.generation,
     }
 
@@ -37,10 +29,10 @@ def state(gossip, ipam, router):
         "peers": sorted(peer.name for peer in mesh.peers),
         "quarantined documents": [str(each) for each in mesh.quarantined],
         "exposed": status.exposed,
-        "overlay addresses": [text(each) for each in status.overlay_addresses],
+        "overlay addresses": list(status.overlay_addresses),
     }
     for family in ipam.GetStatus(ipam_pb2.GetStatusRequest()).families:
-        found[f"shares of {text(family.universe)}"] = {s.peer: s.addresses for s in family.shares}
+        found[f"shares of {family.universe}"] = {s.peer: s.addresses for s in family.shares}
     for each in ipam.List(ipam_pb2.ListRequest()).allocations:
         found[f"allocation {each.key.container_id}"] = holder(each) | {"since": each.since_unix_s}
     for item in router.ListAttachments(router_pb2.ListAttachmentsRequest()).items:

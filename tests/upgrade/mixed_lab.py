@@ -6,16 +6,11 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-import grpc
-
-import weave_client
 from tests.debian_kernel.underlay import ALL_UDP, counted, firewall
 from tests.lab.encryption.encrypted_lab import router_of, wire
 from tests.lab.kubernetes import FROM_WEB, Cluster
 from tests.waiting import wait_until
-from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import router_pb2
-from weave_client.errors import NotAnswering
 from weave_lab import Lab, LabSpec
 from weave_lab.command import check
 from weave_lab.layout import UNDERLAY_IPV4, WIRE_HOST
@@ -63,10 +58,6 @@ class MixedLab:
             node.stop("npc")
         for node in nodes:
             for service in self.services:
-                if service is NPC and is_restart and release.is_early:
-                    # If this npc starts before ipam has its ring, it takes the pods of other
-                    # nodes for strangers (docs/upgrade.md). Later ones get no such help.
-                    self._wait_for_ring(node)
                 node.launch(service.name, environment=environment, python=release.python)
             if is_restart:
                 # Agents never start at the same moment, so the first one finds no other.
@@ -109,16 +100,6 @@ class MixedLab:
                 node.wait_serving(service, PATIENCE_S)
             node.wait_ready(PATIENCE_S)
 
-    def _wait_for_ring(self, node):
-        def is_ready():
-            with (
-                contextlib.suppress(grpc.RpcError, NotAnswering),
-                weave_client.Node(node.layout.run_dir) as own,
-            ):
-                return own.ipam.GetStatus(ipam_pb2.GetStatusRequest(), timeout=PATIENCE_S).ready
-
-        wait_until(is_ready, PATIENCE_S)
-
     def _replace_sleeve(self, node, release):
         if running := self._sleeves.get(node.name):
             # The sessions outlive sleeve only if it has handed them to the new router.
@@ -126,7 +107,6 @@ class MixedLab:
             # After SIGTERM it would stay for 30 s, and then end just as abruptly.
             running.kill()
             running.wait(PATIENCE_S)
-        # The router of 0.1.0 lets only its own user connect.
         user = ["setpriv", f"--reuid={ROUTER_ID}", f"--regid={SLEEVE_ID}", "--clear-groups", "--"]
         program = [release.python, "-m", "weave_sleeve", _SLEEVE_SOCKET, release.packet_loops]
         with (node.layout.log_dir / "sleeve.log").open("a") as log:

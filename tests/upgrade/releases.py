@@ -17,8 +17,6 @@ class Release:
     name: str
     tree: Path
     python: str
-    # It is older than f2279f30.
-    is_early: bool = False
 
     @property
     def executable(self):
@@ -45,17 +43,10 @@ def chosen():
     return resolve(os.environ.get("UPGRADE_FROM") or LAST_RELEASE)
 
 
-def is_early(commit):
-    """Whether it is older than f2279f30, the first release with names, multicast and a gateway
-    that answers ARP."""
-    command = ["git", "merge-base", "--is-ancestor", "f2279f30", commit]
-    return subprocess.run(command, cwd=ROOT, check=False).returncode != 0
-
-
 def built(commit):
     """Builds a commit, unless an earlier run has finished that."""
     tree = ROOT / "build/upgrade" / commit
-    release = Release(commit[:8], tree, str(tree / ".venv/bin/python"), is_early(commit))
+    release = Release(commit[:8], tree, str(tree / ".venv/bin/python"))
     _run("mkdir", "-p", tree.parent)
     with tree.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -70,7 +61,7 @@ def _build(commit, tree):
     _run("mkdir", tree)
     unpack(commit, tree)
     for makefile in tree.glob("services/*/*/Makefile"):
-        # The compiler knows new warnings, and the early releases make each one an error.
+        # The compiler knows new warnings, which must not fail the build of a release.
         _run("make", "-C", makefile.parent, "CC=cc -w", "WERROR=")
     make_interpreter(tree, tree / ".venv")
 

@@ -1,10 +1,9 @@
-"""Nodes of the last release answer the probes of a direct path, although they send only pings."""
+"""Nodes of the last release answer the probes of a direct path."""
 
 import os
 
 import pytest
 
-from scripts.former_releases import resolve
 from tests.lab.kubernetes import passes
 from tests.upgrade import mixed_lab as mixed_labs
 from tests.upgrade import releases
@@ -24,7 +23,7 @@ def test_path_to_a_former_release_is_direct_while_all_protocols_pass(monkeypatch
     scenario = Scenario("vxlan", "sqlite", policies=False, flow_cache=False)
     with mixed_lab(f"up-{os.getpid()}-direct", scenario) as mixed:
         n1, n2, n3 = mixed.nodes
-        mixed.run(releases.built(resolve("f2279f30")), mixed.nodes)
+        mixed.run(releases.built(releases.chosen()), mixed.nodes)
         mixed.run(releases.WORKING_TREE, [n1])
         near, far = (mixed.add_pod(node, f"p-{node.name}", "web") for node in (n1, n3))
 

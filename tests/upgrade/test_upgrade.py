@@ -27,24 +27,19 @@ try:
 except ReleaseError as error:
     raise pytest.Collector.CollectError(str(error)) from None
 
-# This release has no policies, encryption or flow cache. Its mesh links are unsigned, and its gRPC
-# has addresses as bytes. So neither its nodes nor its clients can talk to a later node.
-IS_FIRST = COMMIT.startswith("8b88488")
-
 SCENARIOS = [
-    Scenario("vxlan", "sqlite", policies=not IS_FIRST, flow_cache=not IS_FIRST),
+    pytest.param(Scenario("tcp", "sqlite"), marks=pytest.mark.nightly),
+    Scenario("sleeve", "redis"),
+    Scenario("vxlan", "sqlite", flow_cache=True),
     pytest.param(
         Scenario("vxlan", "redis", kubernetes=False, policies=False), marks=pytest.mark.nightly
     ),
 ]
-if not IS_FIRST:
-    OVER_TCP = pytest.param(Scenario("tcp", "sqlite"), marks=pytest.mark.nightly)
-    SCENARIOS = [OVER_TCP, Scenario("sleeve", "redis"), *SCENARIOS]
 
 _COMPLAINT = re.compile(
     r"unreadable|cannot (be )?read|malformed|lost its state|ignored an? (invalid|damaged|message)"
-    # Later releases have today's format, so a migration would have misjudged a record.
-    + ("" if IS_FIRST else r"|migrated \d+ records")
+    # The last release has today's format, so a migration would have misjudged a record.
+    r"|migrated \d+ records"
 )
 
 
@@ -79,34 +74,28 @@ def test_former_interpreter_finds_only_former_code(former):
 @pytest.mark.own_lab
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
 def test_cluster_changes_to_the_working_tree_and_back(former, scenario):
-    groups = [("n1", "n2", "n3")] if IS_FIRST else [("n1",), ("n2",), ("n3",)]
-    # No migration leads back to the first release.
-    targets = [WORKING_TREE] if IS_FIRST else [WORKING_TREE, former]
-    steps = [Step(release, nodes) for release in targets for nodes in groups]
+    steps = [
+        Step(release, (name,)) for release in (WORKING_TREE, former) for name in ("n1", "n2", "n3")
+    ]
     with mixed_lab(f"up-{os.getpid()}-{scenario}", scenario) as cluster:
         set_up(cluster, former)
         with Traffic(list(flows(cluster))) as traffic:
-            client = former
             for number, step in enumerate(steps, 1):
                 nodes = [cluster.lab.node(name) for name in step.nodes]
-                before = [cluster.state(node, client) for node in nodes]
+                before = [cluster.state(node, former) for node in nodes]
                 traffic.begin(step)
                 print(time.strftime("%X"), step)
 
                 cluster.run(step.release, nodes)
 
                 wait_for_paths(cluster)
-                client = step.release if IS_FIRST else former
                 for node, state in zip(nodes, before, strict=True):
-                    check_state(step, state, cluster.state(node, client))
+                    check_state(step, state, cluster.state(node, former))
                     check_pods(node)
                 if scenario.flow_cache:
-                    if step.release.is_early:
-                        remove_gateway_table(*nodes)
                     wait_for_flow_cache(cluster, *nodes)
-                if not IS_FIRST:
-                    # No loss is tolerated from here on.
-                    traffic.begin(Step(step.release, ()))
+                # No loss is tolerated from here on.
+                traffic.begin(Step(step.release, ()))
                 replace_pods(cluster, number)
                 assert list(filter(_COMPLAINT.search, cluster.logs())) == [], str(step)
             traffic.finish()
@@ -143,9 +132,6 @@ def flows(cluster):
 
 def wait_for_paths(cluster):
     """Each node reaches the others in the way that the scenario names."""
-    if IS_FIRST:
-        # It has only VXLAN, and today's client cannot read its status.
-        return
     scenario = cluster.scenario
     wanted = (router_pb2.PATH_STATE_ESTABLISHED, scenario.encrypts, scenario.path == "tcp")
 
@@ -157,12 +143,6 @@ def wait_for_paths(cluster):
         return found == [wanted] * 6
 
     wait_until(holds, PATIENCE_S, state=paths)
-
-
-def remove_gateway_table(node):
-    """The operator's step after a rollback (docs/upgrade.md). It fails if the stop of today's
-    router has removed the gateway's answers."""
-    check([*node.enter(), "nft", "delete table netdev weave"])
 
 
 def wait_for_flow_cache(cluster, node):
@@ -208,20 +188,11 @@ def replace_pods(cluster, number):
 
 def tolerated_loss(scenario, step, flow):
     """Zero, except for known limits. A flow without a bound must still come back in each step."""
-    is_back = step.release is not WORKING_TREE
-    if IS_FIRST:
-        # ARP is switched on each link, and the kernel drops its neighbours for that. Today's router
-        # restores them at once.
-        return 2
     if len(flow.nodes) == 1 or flow.nodes.isdisjoint(step.nodes):
         return 0
     if scenario.path == "tcp":
         # A TCP path ends with the gossip process of either node (docs/adr/0020).
         return math.inf
-    if scenario.path == "sleeve" and COMMIT.startswith("ad7b1ef1"):
-        # Its sleeve ends with the packets that it has just read. After a rollback it cannot read
-        # the AES-256-OCB that other nodes send until they hear from it.
-        return math.inf if is_back else 2
     return 0
 
 

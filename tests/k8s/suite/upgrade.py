@@ -1,14 +1,12 @@
 """Helm upgrades from the real image and chart of the last release, while pods talk."""
 
 import json
-import shutil
 
 import pytest
 
 from tests.k8s import former_release
 from tests.k8s.agents import agents, log, report, tainted_nodes, wait_ready, weave
-from tests.k8s.cluster import HOST, ROOT, wait
-from tests.k8s.ordinary_hosts import OWNER, PLUGINS, give_folders
+from tests.k8s.cluster import ROOT, wait
 from tests.k8s.plugin import plugin
 from tests.k8s.residue import clean_helm_uninstall
 from tests.k8s.suite.disruption import lossless
@@ -21,9 +19,6 @@ pytestmark = pytest.mark.usefixtures("clean_cluster")
 
 CHART = str(ROOT / "build" / "images" / f"weave-net-{VERSION}.tgz")
 SERVICES = ("gossip", "ipam", "router", "cni-shim", "npc")
-# That release needs folders of root, has no portmap, and loses the Services inside its default
-# range. It also takes that range instead of the cluster's pod CIDR.
-IS_7E9261B2 = former_release.COMMIT.startswith("7e9261b")
 WAYS = {
     "forward": ["upgrade --reuse-values"],
     "there and back": ["upgrade --reuse-values", "rollback"],
@@ -37,19 +32,11 @@ def former_version(cluster):
     release = former_release.built()
     for node in cluster.nodes:
         node.exec("ctr", "-n", "k8s.io", "images", "import", str(release.archive), timeout_s=240)
-    options = []
-    if IS_7E9261B2:
-        for node in cluster.nodes:
-            give_folders(node, 0)
-        shutil.copy(PLUGINS / "loopback", cluster.nodes[1].folder / "cni-bin")
-        options = [f"--set=cni.hostPort=false,kubernetes.apiServer={HOST}:6443"]
-    cluster.helm("install", "weave-net", str(release.chart), *options)
+    cluster.helm("install", "weave-net", str(release.chart))
     wait_ready(cluster)
     put_policy(cluster, SPEC)
     yield json.loads(cluster.helm("get", "metadata", "weave-net", "-ojson"))["appVersion"]
     cluster.kubectl("delete", "networkpolicy", "db")
-    for node in cluster.nodes:
-        give_folders(node, OWNER)
 
 
 @pytest.mark.timeout(900)
@@ -124,14 +111,10 @@ def _check_new_agents(cluster):
     assert all(VERSION in text.splitlines()[0] for text in _logs(cluster))
     assert weave(cluster, cluster.nodes[0], "--version") == f"weave {VERSION}\n"
     assert "10.244.0.0/16" in weave(cluster, cluster.nodes[0], "status")
-    if IS_7E9261B2:
-        # The range has stayed, so it does not fit to the cluster.
-        events = ["get", "events", "--field-selector", "reason=WeaveDataPathProblem"]
-        wait("an Event names the remedy", lambda: "clusterCIDR" in cluster.kubectl(*events))
 
 
 def _roll_back_a_failed_upgrade(cluster, version):
-    """The agent of 7e9261b2 does not know the taint, so the failed one must take it along."""
+    """The taint of the failed agent must not stay."""
     absent = "store.type=redis,store.redis.url=unix:///run/absent.sock"
     cluster.helm("upgrade", "weave-net", CHART, "--reuse-values", "--set", absent)
     wait("the first node keeps new pods away", lambda: tainted_nodes(cluster), 120)
@@ -142,7 +125,6 @@ def _roll_back_a_failed_upgrade(cluster, version):
 def _wait_for_version(cluster, version):
     def images():
         found = (each["image"] for pod in agents(cluster) for each in pod["spec"]["containers"])
-        # The charts up to 0.3.0 have the short name.
         return {name.removeprefix("docker.io/library/") for name in found}
 
     wait(f"all agents have {version}", lambda: images() == {f"weave-net:{version}"}, 240)

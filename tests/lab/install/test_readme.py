@@ -6,26 +6,21 @@ environment, so nothing is installed again.
 
 from __future__ import annotations
 
-import contextlib
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-from weave_lab import Lab, LabSpec, Node
 
 pytestmark = pytest.mark.lab
 
 ROOT = Path(__file__).parents[3]
 # A lab starts in 3 s, or slower on a busy machine.
 TIMEOUT_S = 110
-ATTACH = "weave prime && { ip netns add try 2>/dev/null || true; } && weave attach try"
 
 
 @pytest.fixture(scope="module")
@@ -85,41 +80,3 @@ def test_tests_and_benchmarks_find_their_files_in_a_node(checkout: Path) -> None
 
     assert " passed" in tested
     assert "STATUS p50" in measured
-
-
-def test_services_start_as_in_the_units_that_7e9261b2_documents() -> None:
-    page = subprocess.check_output(
-        ["git", "show", "7e9261b2:docs/plain-host.md"], cwd=ROOT, text=True
-    )
-    page = page.replace("/opt/weave-net", str(ROOT))
-    variables = dict(re.findall(r'^ +(\w+)="?([^"\n]*)"?$', page, re.MULTILINE))
-    (program,) = re.findall(r"ExecStart=(.*)%i", page)
-    (names,) = re.findall(r"weave-net@\{(.*)\}", page)
-    (sleeve,) = re.findall(r"ExecStart=(.*weave_sleeve .*)", page)
-    with contextlib.ExitStack() as stack:
-        # The processes end with the lab. The code that waits for them must run first.
-        services = contextlib.ExitStack()
-        stack.push(services)
-        lab = stack.enter_context(Lab.create(LabSpec(name="t-plain", nodes=2)))
-        for node in lab.nodes():
-            (peer,) = (other.address for other in lab.nodes() if other.name != node.name)
-            environment = {**node.environment(), **variables, "KUBE_PEERS": peer}
-            for line in [*(program + name for name in names.split(",")), sleeve]:
-                command = [*node.enter(), *line.split()]
-                services.enter_context(
-                    subprocess.Popen(command, env=environment, stderr=subprocess.DEVNULL)
-                )
-        n1, n2 = lab.nodes()
-        assert until_it_works(n1, ATTACH)
-        address = until_it_works(n2, ATTACH)
-        assert until_it_works(n1, f"ip netns exec try ping -c1 -W1 {address.partition('/')[0]}")
-        assert until_it_works(n1, "weave status connections | grep 'established encrypted'")
-
-
-def until_it_works(node: Node, script: str) -> str:
-    """The output of repeatable commands, as soon as they succeed."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while (done := node.exec(["bash", "-c", script])).returncode:
-        assert time.monotonic() < deadline, done.stderr
-        time.sleep(0.2)
-    return done.stdout.strip()
