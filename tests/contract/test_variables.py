@@ -20,7 +20,7 @@ def test_the_chart_and_the_image_set_only_known_variables():
 
 
 def notes(environ, *argv):
-    return [text for _, text in load_or_exit(Config, argv, environ, prog="").notes]
+    return load_or_exit(Config, argv, environ, prog="").notes
 
 
 def test_a_service_names_unknown_variables_without_their_values():

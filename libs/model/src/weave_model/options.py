@@ -31,8 +31,6 @@ class Spec:
     show: Callable[[Any], str] | None
     secret: bool
     positional: bool
-    former_env: str
-    retired: str
     chart: str | None
     harmless: bool
     after: str
@@ -47,8 +45,6 @@ def option(
     show: Callable[[Any], str] | None = None,
     secret: bool = False,
     positional: bool = False,
-    former_env: str = "",
-    retired: str = "",
     chart: str | None = None,
     harmless: bool = False,
     after: str = "",
@@ -59,9 +55,6 @@ def option(
     what it expects. Plain types need no `parse`. A secret has only the flag `--name-file`. One
     `tuple` option may be `positional`: it also takes the arguments without a flag.
 
-    `former_env` is the variable of an earlier release. `retired` tells the user of the flag what to
-    do instead. Both need a subclass of CommonOptions, whose `notes` are logged.
-
     `chart` is the value of the Helm chart that sets the variable, such as "mesh.connLimit". It is
     empty if the chart sets the variable without a value. A bug report shows only variables that are
     `harmless`: they cannot hold a secret. `make chart` writes what follows from these two.
@@ -69,9 +62,7 @@ def option(
     `--help` lists the options of base classes first. `after` names another field to follow.
     """
     show = (lambda _: REDACTED) if secret else show
-    spec = Spec(
-        help, env, parse, show, secret, positional, former_env, retired, chart, harmless, after
-    )
+    spec = Spec(help, env, parse, show, secret, positional, chart, harmless, after)
     return dataclasses.field(default=default, repr=not spec.show, metadata={Spec: spec})
 
 

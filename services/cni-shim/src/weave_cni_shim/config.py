@@ -13,7 +13,7 @@ from weave_model.options import option, parse_int, parse_interval
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_runtime import compiled
-from weave_runtime.configuration.addresses import hide_password, parse_listener, parse_socket
+from weave_runtime.configuration.addresses import parse_listener, parse_socket
 from weave_runtime.configuration.option_values import parse_folder
 from weave_runtime.lifecycle.options import CommonOptions
 
@@ -43,29 +43,20 @@ class Config(CommonOptions):
     socket_path: Path = option(
         Path("/run/weave/cni/api.sock"),
         env="WEAVE_CNI_SOCKET_PATH",
-        former_env="WEAVE_SOCKET_PATH",
         parse=parse_socket,
         help="unix socket of the gRPC interface",
     )
     state_dir: Path = option(
         Path("/var/lib/weave/cni"),
         env="WEAVE_CNI_STATE_DIR",
-        former_env="WEAVE_STATE_DIR",
         parse=parse_folder,
         help="directory of the durable state",
     )
     http_addr: str = option(
         "127.0.0.1:6788",
         env="WEAVE_CNI_HTTP_ADDR",
-        former_env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",
-    )
-    store_url: str = option(
-        "",
-        show=hide_password,
-        retired="leave it out, because cni-shim has no store",
-        help="no effect: cni-shim keeps its state in the state directory",
     )
     exec_socket: Path = option(
         Path("/run/weave/cni/exec.sock"), parse=parse_socket, help="socket of the host executable"

@@ -114,21 +114,18 @@ class Config(StoreOptions, MetricsOptions, LiveOptions, InstallOptions):
     socket_path: Path = option(
         Path("/run/weave/gossip/api.sock"),
         env="WEAVE_GOSSIP_SOCKET_PATH",
-        former_env="WEAVE_SOCKET_PATH",
         parse=parse_socket,
         help="unix socket of the gRPC interface",
     )
     state_dir: Path = option(
         Path("/var/lib/weave/gossip"),
         env="WEAVE_GOSSIP_STATE_DIR",
-        former_env="WEAVE_STATE_DIR",
         parse=parse_folder,
         help="directory of the durable state",
     )
     http_addr: str = option(
         "127.0.0.1:6786",
         env="WEAVE_GOSSIP_HTTP_ADDR",
-        former_env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",
     )

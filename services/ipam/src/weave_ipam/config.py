@@ -79,21 +79,18 @@ class Config(StoreOptions, MetricsOptions, RangeOptions):
     socket_path: Path = option(
         Path("/run/weave/ipam/api.sock"),
         env="WEAVE_IPAM_SOCKET_PATH",
-        former_env="WEAVE_SOCKET_PATH",
         parse=parse_socket,
         help="unix socket of the gRPC interface",
     )
     state_dir: Path = option(
         Path("/var/lib/weave/ipam"),
         env="WEAVE_IPAM_STATE_DIR",
-        former_env="WEAVE_STATE_DIR",
         parse=parse_folder,
         help="directory of the durable state",
     )
     http_addr: str = option(
         "127.0.0.1:6787",
         env="WEAVE_IPAM_HTTP_ADDR",
-        former_env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port of health, readiness and metrics; empty: off",
     )

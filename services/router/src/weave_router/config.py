@@ -33,14 +33,12 @@ class Config(Settings, StoreOptions, LiveOptions, RangeOptions):
     socket_path: Path = option(
         Path("/run/weave/router/api.sock"),
         env="WEAVE_ROUTER_SOCKET_PATH",
-        former_env="WEAVE_SOCKET_PATH",
         parse=parse_socket,
         help="unix socket of the gRPC interface",
     )
     state_dir: Path = option(
         Path("/var/lib/weave/router"),
         env="WEAVE_ROUTER_STATE_DIR",
-        former_env="WEAVE_STATE_DIR",
         parse=parse_folder,
         help="directory of the durable state",
     )
@@ -49,15 +47,6 @@ class Config(Settings, StoreOptions, LiveOptions, RangeOptions):
         env="WEAVE_HTTP_ADDR",
         parse=parse_listener,
         help="host:port for health, readiness and metrics; empty: off",
-    )
-    metrics_addr: str = option(
-        "",
-        env="WEAVE_ROUTER_METRICS_ADDR",
-        former_env="WEAVE_METRICS_ADDR",
-        parse=parse_listener,
-        retired="give it to gossip and ipam, which serve the metrics of all services",
-        after="store_url",
-        help="a second host:port like --http-addr; prefer --metrics-addr of gossip and ipam",
     )
     nickname: str = option(
         "",

@@ -13,7 +13,6 @@ from weave.gossip.v1.gossip_pb2_grpc import GossipStub
 from weave.gossip.v1.secrets_pb2_grpc import SecretsStub
 from weave.ipam.v1.ipam_pb2_grpc import IpamStub
 from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
-from weave_model.errors import Conflict
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_nftables.monitor import Monitor
@@ -143,20 +142,14 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         service = RouterService(router, translator, tracer, FirewallReader(), config.state_dir)
         server.add(add_RouterServicer_to_server, service)
         await stack.enter_async_context(server)
-        http = partial(
-            HttpServer,
-            ready=router.not_ready,
-            warnings=lambda: [p.text for p in router.node.problems if not p.stops_pods],
-            metrics=lambda: _metrics(router),
-        )
         if config.http_addr:
-            await stack.enter_async_context(http(config.http_addr))
-        if config.metrics_addr:
-            try:
-                await stack.enter_async_context(http(config.metrics_addr, option="--metrics-addr"))
-            except Conflict as error:
-                # gossip may have the same variable. Then it serves the metrics of the router, too.
-                log.warning("%s", error)
+            http = HttpServer(
+                config.http_addr,
+                ready=router.not_ready,
+                warnings=lambda: [p.text for p in router.node.problems if not p.stops_pods],
+                metrics=lambda: _metrics(router),
+            )
+            await stack.enter_async_context(http)
         ipam_channel = connect(config.run_dir / "ipam" / "api.sock")
         gossip_channel = connect(config.run_dir / "gossip" / "api.sock")
         await stack.enter_async_context(ipam_channel)

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-import logging
 import re
 import sys
 import typing
@@ -25,7 +24,6 @@ from typing import Any, TypeVar
 from weave_model.options import REDACTED, REQUIRED, Spec
 from weave_model.problem import Problem, Severity
 from weave_runtime.configuration import variables
-from weave_runtime.configuration.former_variables import obstacle
 from weave_runtime.configuration.option_values import parser_of
 from weave_runtime.problems import problem_file
 
@@ -33,6 +31,8 @@ C = TypeVar("C")
 EXIT_STATUS = 2
 # With this flag a service only reads its options, and prints the warnings.
 _CHECK = "--check-options"
+# These variables have replaced WEAVE_STATE_DIR.
+_RENAMED_STATE_DIRS = {f"WEAVE_{name}_STATE_DIR" for name in ("GOSSIP", "IPAM", "ROUTER", "CNI")}
 
 
 class ConfigError(Exception):
@@ -53,8 +53,8 @@ def load(config_class: type[C], argv: Sequence[str], environ: Mapping[str, str])
         elif item.default is REQUIRED:
             raise ConfigError(f"option {item.label} is required: set {item.flag} or {item.env}")
     _refuse_empty_secret(options.values(), values, environ)
-    unset = {name: item.default for name, item in options.items() if name not in values}
-    values |= _by_former_names(options.values(), given, environ, unset)
+    if "state_dir" in options and "state_dir" not in values:
+        _refuse_former_state_dir(options["state_dir"], environ)
     try:
         return config_class(**values)
     except ValueError as error:
@@ -77,8 +77,7 @@ def load_or_exit(
             _leave_reason(config_class, argv, environ, prog, str(error))
         raise SystemExit(EXIT_STATUS) from None
     if _CHECK in argv:
-        notes = getattr(config, "notes", ())
-        sys.stdout.writelines(f"WARNING: {text}\n" for level, text in notes if level > logging.INFO)
+        sys.stdout.writelines(f"WARNING: {text}\n" for text in getattr(config, "notes", ()))
         raise SystemExit(0)
     return config
 
@@ -117,8 +116,7 @@ def _with_warnings(config: C, environ: Mapping[str, str]) -> C:
         if item.spec.secret and (cause := invisible_part(getattr(config, item.name) or ""))
     ]
     loaded: Any = config
-    notes = *loaded.notes, *((logging.WARNING, text) for text in texts)
-    return typing.cast(C, dataclasses.replace(loaded, notes=notes)) if texts else config
+    return typing.cast(C, dataclasses.replace(loaded, notes=tuple(texts)))
 
 
 def invisible_part(secret: str) -> str:
@@ -251,27 +249,13 @@ def _refuse_empty_secret(
         )
 
 
-def _by_former_names(
-    options: Iterable[_Option],
-    flags: Container[str],
-    environ: Mapping[str, str],
-    unset: Mapping[str, Any],
-) -> dict[str, Any]:
-    """The values of former variables, and `notes` about each former name in use."""
-    values, notes = {}, []
-    for item in options:
-        if item.spec.retired and item.name in flags:
-            notes.append((logging.WARNING, f"{item.flag} is a former option: {item.spec.retired}"))
-        former = item.spec.former_env
-        if not environ.get(former):
-            continue
-        if found := obstacle(former, item.name, environ, unset):
-            text = f"{former} has no effect here: {found.reason}; this service reads {item.env}"
-            notes.append((found.level, text))
-        else:
-            values[item.name] = item.read([environ[former]], f"environment {former}")
-            notes.append((logging.WARNING, f"{former} is a former name: set {item.env}"))
-    return {**values, "notes": tuple(notes)} if notes else {}
+def _refuse_former_state_dir(state_dir: _Option, environ: Mapping[str, str]) -> None:
+    """A service that ignored this variable would start without its peer name or its addresses."""
+    if environ.get("WEAVE_STATE_DIR") and state_dir.env in _RENAMED_STATE_DIRS:
+        raise ConfigError(
+            f"WEAVE_STATE_DIR is no longer read: set {state_dir.env} to the directory"
+            " that has the state of this service"
+        )
 
 
 def _flags(argv: Sequence[str], options: Iterable[_Option]) -> dict[str, list[str]]:

@@ -74,8 +74,8 @@ class CommonOptions:
         harmless=True,
         help="on Kubernetes: change nothing while another pod network serves this node",
     )
-    # Not an option: level and text of a log line for each former name and likely mistake.
-    notes: tuple[tuple[int, str], ...] = field(default=(), compare=False)
+    # Not an option: a warning for each likely mistake.
+    notes: tuple[str, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -121,8 +121,8 @@ def run(
     logs.set_up(service, logging.getLevelName(config.log_level.name), config.log_format.value)
     log.info("weave-net %s, version %s", service, VERSION)
     log.info("Command line options: %s", describe(config))
-    for level, note in config.notes:
-        log.log(level, "%s", note)
+    for note in config.notes:
+        log.warning("%s", note)
     raise_file_limit()
     forbid_core_dumps()
     faulthandler.enable()

@@ -179,9 +179,8 @@ class HttpServer(PageServer):
         ready: Callable[[], str],
         warnings: Callable[[], Iterable[str]] = tuple,
         metrics: Callable[[], Collector] | None = None,
-        option: str = "--http-addr",
     ) -> None:
-        super().__init__(address, option=option)
+        super().__init__(address, option="--http-addr")
         self._ready = ready
         self._warnings = warnings
         self._metrics = metrics
