@@ -33,12 +33,12 @@ def test_empty_or_binary_secret_is_refused(word):
         wanted(word)
 
 
-@pytest.mark.parametrize("text", ["", " \t", "\r", "\ufeff"])
+@pytest.mark.parametrize("text", ["", " \t", "\r"])
 def test_empty_former_secret_is_ignored(text):
     assert wanted(WEAVE_PASSWORD_PREVIOUS=text) == KEPT
 
 
-@pytest.mark.parametrize("text", ["", " \t", "\r", "\ufeff"])
+@pytest.mark.parametrize("text", ["", " \t", "\r"])
 def test_secret_variable_that_is_set_but_empty_is_refused(text):
     name = "WEAVE_PASSWORD"
     with pytest.raises(Failure, match=f"{name} is empty"):

@@ -7,7 +7,7 @@ import pytest
 
 from weave_gossip.config import Config
 from weave_runtime.configuration import variables
-from weave_runtime.configuration.config import load_or_exit
+from weave_runtime.configuration.config import ConfigError, load, load_or_exit
 
 ROOT = Path(__file__).parents[2]
 
@@ -34,9 +34,18 @@ def test_a_service_names_unknown_variables_without_their_values():
     assert "hidden" not in file
 
 
-@pytest.mark.parametrize(
-    ("form", "cause"), [("\ufeff{}", "byte order mark"), ("{} \n", "white space"), ("{}\r\n", None)]
-)
+@pytest.mark.parametrize("name", ["password", "password-previous"])
+@pytest.mark.parametrize("secret", ["a long secret of many words", ""])
+def test_secret_with_a_byte_order_mark_is_refused(tmp_path, name, secret):
+    (tmp_path / "secret").write_bytes(secret.encode("utf-8-sig"))
+
+    with pytest.raises(ConfigError, match="byte order mark") as caught:
+        load(Config, [f"--{name}-file={tmp_path}/secret"], {})
+
+    assert "many words" not in str(caught.value)
+
+
+@pytest.mark.parametrize(("form", "cause"), [("{} \n", "white space"), ("{}\r\n", None)])
 def test_invisible_characters_of_a_secret_get_a_warning(tmp_path, form, cause):
     secret = "a long secret of many words"
     (tmp_path / "secret").write_bytes(form.format(secret).encode())

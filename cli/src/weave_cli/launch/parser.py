@@ -141,11 +141,7 @@ def _read_secret(path: Path) -> str:
 
 def _is_given(name: str, text: str) -> bool:
     """An empty secret counts, so that it is refused. A former one is empty after a rotation."""
-    return name == _SECRET or not (_is_blank(text) if name in SECRETS else text == "")
-
-
-def _is_blank(text: str) -> bool:
-    return not text.lstrip("\ufeff").strip()
+    return name == _SECRET or bool(text.strip() if name in SECRETS else text)
 
 
 def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
@@ -154,7 +150,7 @@ def _check_texts(given: Mapping[str, str], unset: Container[str]) -> None:
             raise Unusable(f"{name} must be text in UTF-8")
         if len(text.encode()) > _MAX_BYTES:
             raise Unusable(f"{name} has more than {_MAX_BYTES} bytes")
-        if name == _SECRET and name not in unset and _is_blank(text):
+        if name == _SECRET and name not in unset and not text.strip():
             raise Unusable(f"{name} is empty: give a secret, or remove the variable")
 
 

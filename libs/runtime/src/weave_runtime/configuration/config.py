@@ -110,21 +110,15 @@ def _with_warnings(config: C, environ: Mapping[str, str]) -> C:
     if not hasattr(config, "notes"):
         return config
     texts = list(variables.warnings(environ))
+    # To remove the white space would change existing keys.
     texts += [
-        f"option {item.label}: {cause}"
+        f"option {item.label}: it has white space at an end, which is part of the secret:"
+        " all peers need the same"
         for item in _options(type(config))
-        if item.spec.secret and (cause := invisible_part(getattr(config, item.name) or ""))
+        if item.spec.secret and (secret := getattr(config, item.name)) and secret != secret.strip()
     ]
     loaded: Any = config
     return typing.cast(C, dataclasses.replace(loaded, notes=tuple(texts)))
-
-
-def invisible_part(secret: str) -> str:
-    """A warning about what an editor may have added. To remove it would change existing keys."""
-    rest = "which is part of the secret: all peers need the same"
-    if secret.startswith("\ufeff"):
-        return f"it begins with a byte order mark, {rest}"
-    return f"it has white space at an end, {rest}" if secret != secret.strip() else ""
 
 
 def describe(config: Any) -> str:
