@@ -11,12 +11,10 @@ from collections.abc import Iterator
 from unittest import mock
 
 from weave_cli.__main__ import main
-from weave_runtime.configuration.config import usage
+from weave_runtime.configuration.config import _options
 
 SERVICES = ("gossip", "ipam", "router", "npc", "cni_shim", "remote", "host")
 _COMMAND = re.compile(r"^    ([a-z][\w-]*)(?:  |$)", re.MULTILINE)
-_OPTION = re.compile(r"^  (--\S+) \((\w+)\)\n +(.*)$", re.MULTILINE)
-_CHOICES = re.compile(r"^(.*?)(?: \[([^\[\]]*(?:\[[^\]]*\])?)\])?$")
 
 
 def command_page() -> str:
@@ -37,9 +35,9 @@ def options_page() -> str:
     for service in SERVICES:
         config = importlib.import_module(f"weave_{service}.config").Config
         rows = [
-            f"| `{flag}`<br>`{env}` | {_cell(what)} | {_code(values or '')} |"
-            for flag, env, said in _OPTION.findall(usage(config, service))
-            for what, values in _CHOICES.findall(said)
+            f"| `{item.flag}`<br>`{item.env}` | {_cell(item.spec.help)}"
+            f" | {_code(item.expectation[2:-1])} |"
+            for item in _options(config)
         ]
         header = "| flag and variable | meaning | values and default |\n|---|---|---|"
         sections.append(f"## {service.replace('_', '-')}\n\n{header}\n" + "\n".join(rows) + "\n")

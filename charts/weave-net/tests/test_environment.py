@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import importlib
-import re
 from typing import Any
 
 import pytest
 import yaml
 
 from tests.k8s.rendering import CHART, Refused, containers, render
-from weave_runtime.configuration.config import usage
+from weave_runtime.configuration.config import _options
 
 SERVICES = {"gossip", "ipam", "router", "npc", "cni-shim", "remote"}
 # `weave_kubernetes` reads this, and only these services use it.
@@ -31,9 +30,9 @@ MATRIX = [yaml.safe_load(path.read_text()) for path in sorted(CHART.glob("ci/*-v
 
 
 def variables(service: str) -> set[str]:
-    """The variables of a service's options, from the text of `--help`."""
+    """The variables of a service's options."""
     config = importlib.import_module(f"weave_{service.replace('-', '_')}.config").Config
-    return set(re.findall(r"^  --\S+ \((\w+)\)$", usage(config, service), re.MULTILINE))
+    return {item.env for item in _options(config)}
 
 
 @pytest.mark.parametrize("values", [{}, EVERYTHING, *MATRIX])

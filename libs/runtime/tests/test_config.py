@@ -138,7 +138,8 @@ def test_list_elements_are_parsed_one_by_one() -> None:
         (["--evens", "2,3"], {}, 'option evens: flag --evens is "3": expected an even number'),
         (["--limits", "3"], {}, "unknown flag --limits"),
         (["--limits=secret"], {}, "unknown flag --limits"),
-        (["--limit"], {}, "flag --limit needs a value"),
+        (["--limit"], {}, "argument --limit: expected one argument"),
+        (["--lim", "3"], {}, "unknown flag --lim"),
         (["stray"], {}, 'unexpected argument "stray"'),
         (["--password", "x"], {}, "unknown flag --password"),
     ],
@@ -246,17 +247,16 @@ def test_help_lists_flag_environment_meaning_and_default(
     with pytest.raises(SystemExit) as caught:
         load_or_exit(Options, ["--help"], {}, prog="weave-x")
 
-    out = capsys.readouterr().out
+    out = " ".join(capsys.readouterr().out.split())
     assert caught.value.code == 0
-    assert out == usage(Options, "weave-x")
-    assert "--limit (LIMIT)\n        how many [default 30]\n" in out
-    assert "\n        be quick [default false]\n" in out
-    assert "\n        how long [default 1s]\n" in out
-    assert "\n        which [red, blue; default red]\n" in out
-    assert "\n        who\n" in out
-    assert "must be given [required]" in usage(Strict, "weave-x")
-    assert "--password-file (PASSWORD)" in out
-    assert out.startswith("Usage: weave-x [options]\n")
+    assert out.startswith("usage: weave-x [options] options:")
+    assert "--limit VALUE how many [default 30] (LIMIT)" in out
+    assert "--quick [=BOOL] be quick [default false] (WEAVE_QUICK)" in out
+    assert "how long [default 1s]" in out
+    assert "which [red, blue; default red]" in out
+    assert "who (FRIENDS)" in out
+    assert "--password-file FILE the secret (PASSWORD)" in out
+    assert "must be given [required]" in " ".join(usage(Strict, "weave-x").split())
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -271,8 +271,15 @@ def test_words_without_a_flag_go_to_the_positional_option() -> None:
     assert greeter == Greeter(loud=True, friends=("anna", "bert", "carl"))
 
 
-def test_single_dash_is_not_a_positional_argument() -> None:
-    assert message_of(["-loud"], {}, Greeter) == 'unexpected argument "-loud"'
+@pytest.mark.parametrize(
+    "argv", [["--key=s3cret"], ["--key=my s3cret"], ["--key", "s3cret"], ["-key=s3cret"]]
+)
+def test_value_of_an_unknown_flag_is_neither_positional_nor_repeated(argv: list[str]) -> None:
+    assert message_of(argv, {}, Greeter) in ("unknown flag --key", "unknown flag -key")
+
+
+def test_value_may_have_spaces_and_equals_signs_and_begin_with_a_dash() -> None:
+    assert load(Options, ["--place=-a b=c"], {}).place == Path("-a b=c")
 
 
 def test_described_options_show_choices_as_they_are_written() -> None:

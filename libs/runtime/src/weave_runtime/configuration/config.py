@@ -10,6 +10,7 @@ priority over the environment, and that over the default. An empty variable coun
 
 from __future__ import annotations
 
+import argparse
 import dataclasses
 import enum
 import re
@@ -42,10 +43,10 @@ class ConfigError(Exception):
 def load(config_class: type[C], argv: Sequence[str], environ: Mapping[str, str]) -> C:
     """Reads the options of a process. `argv` is without the program's name. Raises ConfigError."""
     options = {item.name: item for item in _options(config_class)}
-    given = _flags(argv, options.values())
+    given = _flags(argv, [*options.values()])
     values = {}
     for name, item in options.items():
-        texts, source = given.get(name, []), f"flag {item.flag}"
+        texts, source = given[name], f"flag {item.flag}"
         if not texts and environ.get(item.env):
             texts, source = [environ[item.env]], f"environment {item.env}"
         if texts:
@@ -91,7 +92,7 @@ def _leave_reason(
     if socket is None:
         return
     try:
-        given = _flags(argv, options).get(socket.name, [])
+        given = _flags(argv, options)[socket.name]
     except ConfigError:
         # The default may be the folder of another process.
         if any(word.startswith(socket.flag) for word in argv):
@@ -133,12 +134,7 @@ def describe(config: Any) -> str:
 
 def usage(config_class: type[Any], prog: str) -> str:
     """The text of `--help`."""
-    options = _options(config_class)
-    words = [f"[{item.label.upper()}...]" for item in options if item.spec.positional]
-    lines = [" ".join(["Usage:", prog, "[options]", *words]) + "\n"]
-    for item in options:
-        lines += [f"  {item.flag} ({item.env})", f"        {item.spec.help}{item.expectation}"]
-    return "\n".join(lines) + "\n"
+    return _parser(_options(config_class), prog).format_help()
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,27 +248,39 @@ def _refuse_former_state_dir(state_dir: _Option, environ: Mapping[str, str]) -> 
         )
 
 
-def _flags(argv: Sequence[str], options: Iterable[_Option]) -> dict[str, list[str]]:
-    by_flag = {item.flag: item for item in options}
-    positional = next((item.name for item in by_flag.values() if item.spec.positional), None)
-    given: dict[str, list[str]] = {}
-    rest = iter(argv)
-    for word in rest:
-        flag, has_value, value = word.partition("=")
-        if not word.startswith("-") and positional:
-            given.setdefault(positional, []).append(word)
-            continue
-        if not word.startswith("--"):
-            raise ConfigError(f'unexpected argument "{word}"')
-        if flag not in by_flag:
-            raise ConfigError(f"unknown flag {flag}")
-        item = by_flag[flag]
-        if not has_value and item.kind is bool:
-            value = "true"
-        elif not has_value:
-            try:
-                value = next(rest)
-            except StopIteration:
-                raise ConfigError(f"flag {flag} needs a value") from None
-        given.setdefault(item.name, []).append(value)
+def _parser(options: Sequence[_Option], prog: str = "") -> argparse.ArgumentParser:
+    words = "".join(f" [{item.label.upper()}...]" for item in options if item.spec.positional)
+    parser = argparse.ArgumentParser(
+        prog, f"{prog} [options]{words}", add_help=False, allow_abbrev=False, exit_on_error=False
+    )
+    for item in options:
+        is_bool = item.kind is bool
+        parser.add_argument(
+            item.flag,
+            dest=item.name,
+            action="append",
+            default=[],
+            nargs="?" if is_bool else None,
+            metavar="=BOOL" if is_bool else "FILE" if item.spec.secret else "VALUE",
+            help=f"{item.spec.help}{item.expectation} ({item.env})".replace("%", "%%"),
+        )
+    return parser
+
+
+def _flags(argv: Sequence[str], options: Sequence[_Option]) -> dict[str, list[str]]:
+    """Returns the texts that the arguments give for each option. Raises ConfigError."""
+    # In `--resume host1`, argparse would take the peer for the value of the flag.
+    switches = {item.flag: f"{item.flag}=true" for item in options if item.kind is bool}
+    try:
+        found, rest = _parser(options).parse_known_args([switches.get(w, w) for w in argv])
+    except argparse.ArgumentError as error:
+        raise ConfigError(str(error)) from error
+    # The error of argparse would repeat the value of an unknown flag, which may be a secret.
+    if unknown := [word.partition("=")[0] for word in rest if word.startswith("-")]:
+        raise ConfigError(f"unknown flag {unknown[0]}")
+    given = vars(found)
+    if positional := next((item.name for item in options if item.spec.positional), None):
+        given[positional] = rest + given[positional]
+    elif rest:
+        raise ConfigError(f'unexpected argument "{rest[0]}"')
     return given
