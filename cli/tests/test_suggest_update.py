@@ -111,10 +111,9 @@ def test_prune_removes_unused_parts_and_no_comment(layout, is_used):
         lambda text: text.encode("utf-8-sig"),
         lambda text: text.replace("\n", "\r\n").encode("utf-16"),
         lambda text: codecs.BOM_UTF16_BE + text.encode("utf-16-be"),
-        lambda text: text.encode("latin-1"),
         lambda text: text.replace("März", "🦆").encode(),
     ],
-    ids=["CRLF", "BOM", "PowerShell", "big endian", "Latin-1", "emoji"],
+    ids=["CRLF", "BOM", "PowerShell", "big endian", "emoji"],
 )
 def test_encoding_and_line_ends_stay(save):
     text = HEAD + SPECS["block"]
@@ -122,6 +121,11 @@ def test_encoding_and_line_ends_stay(save):
     assert updated(save(text), edge(CART, DB)) == save(
         updated(text.encode(), edge(CART, DB)).decode()
     )
+
+
+def test_file_in_another_encoding_is_refused():
+    with pytest.raises(Unusable, match=r"character 0xe4: .*save the file as UTF-8"):
+        updated((HEAD + SPECS["block"]).encode("latin-1"), edge(CART, DB))
 
 
 @pytest.mark.parametrize(
@@ -203,7 +207,6 @@ def test_file_goes_from_ingress_to_addresses_to_names():
         ("spec:\n  podSelector: {{ .Values.pods }}\n", "line 6: .*template"),
         ("---\njust text\n", "line 6: .*no kind"),
         (f"spec: {{}}  # closed---\n{HEAD}", "line 7: a second `apiVersion`"),
-        ("spec: {}\n\0", "line 6: a control character"),
         (f"---\n{HEAD}", "line 7: a second NetworkPolicy shop/db"),
     ],
 )

@@ -66,7 +66,6 @@ FILES = {
     "utf-16": PLAIN.encode("utf-16"),
     "utf-16, big end": f"\ufeff{PLAIN}".encode("utf-16-be"),
     "mark and CRLF": PLAIN.replace("\n", "\r\n").encode("utf-8-sig"),
-    "latin-1 comment": f"# büro\n{PLAIN}".encode("latin-1"),
     "JSON with tabs": AS_JSON,
     "JSON stream": AS_JSON + AS_JSON.replace('"db"', '"web"'),
     "JSON with a comma too many": AS_JSON.replace("5432", "5432,"),

@@ -12,6 +12,9 @@ from typing import Any
 
 import yaml
 
+from weave_cli.console.failure import Unusable
+
+MARK = "\ufeff"
 MAX_BYTES = 8 << 20
 MAX_VALUES = 500_000
 MAX_DEPTH = 100
@@ -28,6 +31,16 @@ _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 _TYPED = {f"tag:yaml.org,2002:{name}" for name in ("int", "float", "bool", "null")}
 
 
+def decode(name: str, data: bytes) -> tuple[str, str]:
+    """Returns the text of a file, with its byte order mark, and its encoding. Raises Unusable."""
+    try:
+        reader = yaml.reader.Reader(data)
+    except yaml.reader.ReaderError as error:
+        place = f"{name}: position {error.position}: character {error.character:#04x}"
+        raise Unusable(f"{place}: {error.reason}; save the file as UTF-8") from error
+    return reader.buffer.removesuffix("\0"), reader.encoding
+
+
 class Reader:
     """The limits hold for all texts that one reader gets. An alias counts like its content."""
 
@@ -38,7 +51,7 @@ class Reader:
     def documents(self, text: str) -> Iterator[object]:
         """Values as JSON has them. Raises ValueError."""
         # Only libyaml takes tabs where kubectl does.
-        events = yaml.parse(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+        events = yaml.parse(text, yaml.CSafeLoader)
         try:
             for event in events:
                 if isinstance(event, yaml.NodeEvent):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
 import sys
@@ -14,7 +13,7 @@ from typing import Any
 from weave.npc.v1 import npc_pb2
 from weave_cli.console.failure import Unusable
 from weave_cli.console.text import printable
-from weave_cli.policies.kubernetes_yaml import MAX_BYTES, Reader, number
+from weave_cli.policies.kubernetes_yaml import MARK, MAX_BYTES, Reader, decode, number
 
 Document = npc_pb2.DryRunRequest.Document
 
@@ -70,9 +69,7 @@ def _files(path: str, recursive: bool) -> list[str]:
 
 
 def _documents(name: str, data: bytes, reader: Reader) -> Iterator[Document]:
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    # kubectl also replaces what is not UTF-8, so a comment may have any encoding.
-    text = data.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")
+    text = decode(name, data)[0].removeprefix(MARK)
     count = 1
     try:
         for found in _json_objects(text) or reader.documents(text):

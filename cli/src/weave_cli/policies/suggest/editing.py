@@ -6,7 +6,6 @@ the layout of other lines, and move or lose the comments beside an entry that co
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -15,18 +14,12 @@ from typing import Any, NamedTuple
 import yaml
 
 from weave_cli.console.failure import Unusable
-from weave_cli.policies.kubernetes_yaml import Reader
+from weave_cli.policies.kubernetes_yaml import MARK, Reader, decode
 from weave_cli.policies.suggest import policy_text
 from weave_cli.policies.suggest.drafts import Draft
 from weave_cli.policies.suggest.policies import CLUSTER, PLAIN, Path, Policy
 from weave_cli.policies.suggest.suggestion import Suggestion
 
-_MARKS = (
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-    (codecs.BOM_UTF8, "utf-8"),
-    (b"", "utf-8"),
-)
 # Comments before the marker of the first document are about the whole file.
 _HEAD = re.compile(r"([ \t]*(#.*|\r)?\n)*(?=---)")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#[^\r\n]*")
@@ -43,12 +36,9 @@ class PolicyFile:
 
     def __init__(self, name: str, data: bytes, namespace: str) -> None:
         self._name = name
-        self._mark, self._encoding = next(each for each in _MARKS if data.startswith(each[0]))
-        try:
-            # A comment may have any encoding.
-            self._text = data.removeprefix(self._mark).decode(self._encoding, "surrogateescape")
-        except UnicodeDecodeError as error:
-            raise Unusable(f"{name}: no text: {error}") from error
+        text, self._encoding = decode(name, data)
+        self._text = text.removeprefix(MARK)
+        self._mark = MARK if text.startswith(MARK) else ""
         self._newline = "\r\n" if "\r\n" in self._text else "\n"
         if self._text.lstrip().startswith("{"):
             raise Unusable(f"{name}: line 1: this is JSON, and --update changes only YAML")
@@ -65,7 +55,7 @@ class PolicyFile:
         drafts, text = suggestion.drafts[: len(self.policies)], self._text
         first, last = suggestion.text(CLUSTER), suggestion.text(PLAIN)
         if not first and not last and not any(each.added or each.removed for each in drafts):
-            return self._mark + text.encode(self._encoding, "surrogateescape")
+            return (self._mark + text).encode(self._encoding)
         text += self._newline * (bool(text) and not text.endswith("\n"))
         text = self._edited(
             text, lambda t, at, node: _adding(t, node, drafts[at], suggestion.notes[at])
@@ -80,7 +70,7 @@ class PolicyFile:
         first += "---\n" * bool(first and not text.startswith("---", at))
         first, last = (each.replace("\n", self._newline) for each in (first, last))
         text = f"{text[:at]}{first}{text[at:]}{last}"
-        return self._mark + text.encode(self._encoding, "surrogateescape")
+        return (self._mark + text).encode(self._encoding)
 
     def _edited(self, text: str, edit: Callable[[str, int, Any], Iterator[_Edit]]) -> str:
         nodes = enumerate(node for _, node, _ in self._objects(text))
@@ -94,16 +84,9 @@ class PolicyFile:
     def _objects(self, text: str) -> list[tuple[Any, Any, bool]]:
         """Each policy with its node, and whether its document has no alias."""
         try:
-            if found := re.search(r"[\0-\x08\x0b\x0c\x0e-\x1f\x7f]", text):
-                line = text.count("\n", 0, found.start()) + 1
-                raise ValueError(f"line {line}: a control character")
-            values = list(Reader().documents(re.sub(r"[\udc80-\udcff]", "?", text)))
+            values = list(Reader().documents(text))
             # Then a position in bytes is also one in characters.
-            plain, loader = (
-                re.sub(r"[^\0-~]", "x", text),
-                getattr(yaml, "CSafeLoader", yaml.SafeLoader),
-            )
-            nodes = list(yaml.compose_all(plain, loader))
+            nodes = list(yaml.compose_all(re.sub(r"[^\0-~]", "x", text), yaml.CSafeLoader))
         except (ValueError, yaml.YAMLError) as error:
             raise Unusable(f"{self._name}: {' '.join(str(error).split())}") from error
         has_alias = "&" in text and "*" in text
