@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import re
 import sys
 from typing import TextIO
 
-# Control characters but tab and line feed, and those that reverse the direction of writing.
-_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+# Control characters but tab and line feed, those that reverse the direction of writing, and
+# surrogates, which no encoding can write.
+_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 
 
 def harmless(text: str) -> str:
@@ -18,8 +20,9 @@ def harmless(text: str) -> str:
 def say(text: str, stream: TextIO | None = None) -> None:
     """Prints lines at once, in any locale."""
     stream = stream or sys.stdout
-    encoding = stream.encoding or "utf-8"
-    stream.write(harmless(text).encode(encoding, "backslashreplace").decode(encoding) + "\n")
+    if isinstance(stream, io.TextIOWrapper):
+        stream.reconfigure(errors="backslashreplace")
+    stream.write(harmless(text) + "\n")
     stream.flush()
 
 

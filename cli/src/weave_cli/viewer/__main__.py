@@ -33,8 +33,6 @@ _LONGEST_LIMIT_S = 3600
 class _Stream(io.TextIOBase):
     """Stands in for the standard output or error."""
 
-    encoding = "utf-8"
-
     def __init__(self, send: Callable[[str], None]) -> None:
         self._send = send
 
