@@ -5,18 +5,14 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Iterator, Sequence
 
+from weave_model.text import printable as printable  # noqa: PLC0414
+
 _LABEL_WIDTH = 15
 
 
 def field(label: str, value: object) -> str:
     """A line of `weave status`, with the colons below each other."""
     return f"{label:>{_LABEL_WIDTH}}: {printable(value)}"
-
-
-def printable(value: object) -> str:
-    """The text with `?` for each control character. Pods and other peers choose some values."""
-    text = str(value)
-    return text if text.isprintable() else "".join(c if c.isprintable() else "?" for c in text)
 
 
 def peer(name: str, nickname: str) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from weave.types.v1 import types_pb2
 from weave_model.problem import Problem, Severity
+from weave_model.text import printable
 
 # A peer can write thousands of documents, and a cluster can have as many faulty policies.
 MAX_OF_KIND = 8
@@ -56,8 +57,7 @@ def some(names: Sequence[str]) -> str:
 
 def one_line(text: str) -> str:
     """A text of bounded length without control characters. It may quote a peer or a file name."""
-    words = " ".join(text[:MAX_LETTERS].split())
-    return words if words.isprintable() else "".join(c if c.isprintable() else "?" for c in words)
+    return printable(" ".join(text[:MAX_LETTERS].split()))
 
 
 def write_problems(problems: Iterable[Problem]) -> list[types_pb2.Problem]:

@@ -6,9 +6,10 @@ from google.protobuf.message import DecodeError, Message
 
 from weave.gossip.v1 import documents_pb2
 from weave_gossip.codec.identity import check_identity, read_universes
-from weave_gossip.codec.text import MAX_NICKNAME, printable
+from weave_gossip.codec.text import MAX_NICKNAME
 from weave_gossip.core.facts import TAG_BYTES, Link, PeerFacts, Removed
 from weave_model.peer import PeerName
+from weave_model.text import printable
 
 
 class FactsCodec:
@@ -36,17 +37,17 @@ class FactsCodec:
         _parse(message, payload)
         check_identity(message)
         return PeerFacts(
-            nickname=printable(message.nickname, MAX_NICKNAME),
+            nickname=printable(message.nickname[:MAX_NICKNAME]),
             instance=message.instance,
             listen_port=message.listen_port,
-            node_uid=printable(message.node_uid, MAX_NICKNAME),
-            cluster_uid=printable(message.cluster_uid, MAX_NICKNAME),
+            node_uid=printable(message.node_uid[:MAX_NICKNAME]),
+            cluster_uid=printable(message.cluster_uid[:MAX_NICKNAME]),
             features=tuple(message.features),
             universes=read_universes(message),
             underlay_addresses=tuple(message.underlay_addresses),
             min_protocol=message.min_protocol,
             max_protocol=message.max_protocol,
-            software_version=printable(message.software_version, MAX_NICKNAME),
+            software_version=printable(message.software_version[:MAX_NICKNAME]),
         )
 
     def encode_links(self, links: tuple[Link, ...]) -> bytes:

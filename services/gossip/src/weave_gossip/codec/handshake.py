@@ -10,10 +10,11 @@ from google.protobuf.message import DecodeError, Message
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.greeting import Greeting
 from weave_gossip.codec.identity import check_identity, read_universes
-from weave_gossip.codec.text import MAX_NICKNAME, MAX_REASON, printable
+from weave_gossip.codec.text import MAX_NICKNAME, MAX_REASON
 from weave_gossip.core.keys.signatures import KEY_BYTES
 from weave_gossip.core.messages import Hello, Refusal, RefusalCode
 from weave_model.peer import PeerName
+from weave_model.text import printable
 
 _KNOWN_CODES = frozenset(map(int, RefusalCode))
 # Addresses that a refused peer may try instead. A few are enough.
@@ -58,7 +59,7 @@ def decode_greeting(data: bytes) -> Greeting:
         datagram_port=message.datagram_port,
         datagram_peer=PeerName(message.datagram_peer) if message.datagram_peer else None,
         datagram_tls=message.datagram_tls,
-        software_version=printable(message.software_version, _MAX_VERSION),
+        software_version=printable(message.software_version[:_MAX_VERSION]),
     )
 
 
@@ -90,7 +91,7 @@ def decode_hello(data: bytes) -> tuple[Hello, bytes] | Refusal:
         return refusal
     check_identity(message)
     if not message.key and not message.proof:
-        peer = f"{PeerName(message.name)}({printable(message.nickname, MAX_NICKNAME)})"
+        peer = f"{PeerName(message.name)}({printable(message.nickname[:MAX_NICKNAME])})"
         raise UnsignedHelloError(
             f"incompatible peer {peer}: it runs a build before release 0.1.0, such as 8b88488 "
             "(protocol 1 without signatures); upgrade all nodes with that build together"
@@ -101,13 +102,13 @@ def decode_hello(data: bytes) -> tuple[Hello, bytes] | Refusal:
         raise ValueError(f"listen port {message.listen_port}")
     hello = Hello(
         name=PeerName(message.name),
-        nickname=printable(message.nickname, MAX_NICKNAME),
+        nickname=printable(message.nickname[:MAX_NICKNAME]),
         incarnation=message.incarnation,
         instance=message.instance,
         listen_port=message.listen_port,
         link_epoch=message.link_epoch,
-        node_uid=printable(message.node_uid, MAX_NICKNAME),
-        cluster_uid=printable(message.cluster_uid, MAX_NICKNAME),
+        node_uid=printable(message.node_uid[:MAX_NICKNAME]),
+        cluster_uid=printable(message.cluster_uid[:MAX_NICKNAME]),
         features=tuple(message.features),
         universes=read_universes(message),
         underlay_addresses=tuple(message.underlay_addresses),
@@ -166,8 +167,8 @@ def refusal_from_proto(message: mesh_pb2.Refusal) -> Refusal:
     code = RefusalCode(message.code) if message.code in _KNOWN_CODES else RefusalCode.UNSPECIFIED
     return Refusal(
         code,
-        printable(message.reason, MAX_REASON) or code.name.lower().replace("_", " "),
-        tuple(printable(text, MAX_NICKNAME) for text in message.alternatives[:_MAX_ALTERNATIVES]),
+        printable(message.reason[:MAX_REASON]) or code.name.lower().replace("_", " "),
+        tuple(printable(text[:MAX_NICKNAME]) for text in message.alternatives[:_MAX_ALTERNATIVES]),
     )
 
 

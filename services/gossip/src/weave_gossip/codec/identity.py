@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
-from weave_gossip.codec.text import MAX_NICKNAME, printable
+from weave_gossip.codec.text import MAX_NICKNAME
+from weave_model.text import printable
 
 # A node usually has one underlay address per family.
 MAX_ADDRESSES = 8
@@ -55,7 +56,7 @@ def check_identity(message: IdentityMessage) -> None:
 
 def read_universes(message: IdentityMessage) -> tuple[str, ...]:
     """The address ranges as printable text."""
-    return tuple(printable(text, MAX_NICKNAME) for text in message.universes)
+    return tuple(printable(text[:MAX_NICKNAME]) for text in message.universes)
 
 
 def _check_count(values: Sequence[object], limit: int, what: str) -> None:

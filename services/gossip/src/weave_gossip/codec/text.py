@@ -1,4 +1,4 @@
-"""Makes text from the network safe for logs and terminals."""
+"""Limits the length of text from the network."""
 
 from __future__ import annotations
 
@@ -6,9 +6,3 @@ from __future__ import annotations
 MAX_REASON = 512
 # The longest DNS name.
 MAX_NICKNAME = 253
-
-
-def printable(text: str, limit: int) -> str:
-    """The text without control characters, cut to `limit` characters."""
-    cut = text[:limit]
-    return cut if cut.isprintable() else "".join(c if c.isprintable() else "?" for c in cut)
