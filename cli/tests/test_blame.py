@@ -1,5 +1,6 @@
 """A blocked connection is blamed on a policy only if a rule would have helped."""
 
+import argparse
 import datetime as dt
 import json
 from dataclasses import replace
@@ -10,7 +11,7 @@ import pytest
 from cli.tests.test_cluster import cluster, item
 from weave_cli.console.failure import Unusable
 from weave_cli.policies.dry_run import Answer
-from weave_cli.policies.record import blame
+from weave_cli.policies.record import blame, listing
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import join
 from weave_cli.sources.kubectl import Done, Kubectl
@@ -280,3 +281,13 @@ def test_dry_run_without_a_node_is_sure_only_of_a_broken_call(plugin, dry_run, e
     found, lines = plugin(f"{dry_run} --node=n3", Answer(IN_SHOP, record(*edges)))
 
     assert (found, lines[-1]) == (status, "  no record came from n3")
+
+
+def test_since_takes_days_as_the_plugin_sends_them():
+    assert listing.duration("8d3600s").total_seconds() == 8 * 86_400 + 3600
+
+
+@pytest.mark.parametrize("word", ["", "1", "0s", "5ms", "1w", "366d"])
+def test_since_refuses_other_words(word):
+    with pytest.raises(argparse.ArgumentTypeError, match="is not a time"):
+        listing.duration(word)

@@ -14,11 +14,11 @@ from typing import Any
 
 REQUIRED: Any = dataclasses.MISSING
 REDACTED = "<redacted>"
-_UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6}
+_UNITS_S = {"d": 86400.0, "h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6}
 # Shorter intervals would use too much CPU.
 MIN_INTERVAL = timedelta(milliseconds=10)
 MAX_DURATION = timedelta(days=365)
-_DURATION = re.compile(r"(?:(?:\d+(?:\.\d+)?)(?:h|ms|us|m|s))+")
+_DURATION = re.compile(r"(?:(?:\d+(?:\.\d+)?)(?:d|h|ms|us|m|s))+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,10 +82,10 @@ def parse_count(text: str) -> int:
 
 
 def parse_duration(text: str) -> timedelta:
-    """Reads "250ms", "60s", "1m30s", "2h"."""
+    """Reads "250ms", "60s", "1m30s", "2h", "7d"."""
     if not _DURATION.fullmatch(text):
         raise ValueError('expected a duration, "250ms", "60s" or "1m30s"')
-    parts = re.findall(r"([\d.]+)(h|ms|us|m|s)", text)
+    parts = re.findall(r"([\d.]+)(d|h|ms|us|m|s)", text)
     duration_s = sum(float(number) * _UNITS_S[unit] for number, unit in parts)
     if duration_s > MAX_DURATION.total_seconds():
         raise ValueError(f"expected at most {MAX_DURATION.days} days")

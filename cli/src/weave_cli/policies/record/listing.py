@@ -8,6 +8,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -20,21 +21,20 @@ from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import POD, Joined, Link, join
 from weave_cli.policies.record.offers import Offers, lacks_rule
 from weave_client import Node, Party
+from weave_model.options import parse_duration
 
 COLUMNS = ("FROM", "TO", "CONNECTIONS", "BLOCKED", "UNANSWERED", "LAST", "POLICY NOW")
 # The output for `kubectl weave`.
 RAW = "record"
 _API_SERVER = "API server"
-_UNITS_S = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
 
 
 def duration(word: str) -> dt.timedelta:
     """Reads the value of `--since`."""
-    parts = re.findall(r"(\d{1,6})([dhms])", word)
-    seconds = sum(int(number) * _UNITS_S[unit] for number, unit in parts)
-    if not seconds or "".join(map("".join, parts)) != word:
-        raise argparse.ArgumentTypeError(f"{word!r} is not a time such as 30m, 1h or 7d")
-    return dt.timedelta(seconds=seconds)
+    with suppress(ValueError):
+        if (since := parse_duration(word)).total_seconds() >= 1:
+            return since
+    raise argparse.ArgumentTypeError(f"{word!r} is not a time such as 30m, 1h or 7d, up to 365d")
 
 
 def of_node(node: Node, arguments: argparse.Namespace) -> None:
