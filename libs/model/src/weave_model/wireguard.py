@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from weave_model.prefix import Prefix
@@ -68,13 +67,12 @@ def encode_setup(setup: WireGuardSetup) -> bytes:
     return _line(said)
 
 
-def decode_setup(line: bytes, parse: Callable[[str], Prefix] = Prefix.parse) -> WireGuardSetup:
-    """The reverse of `encode_setup`. `parse` reads a block. Raises ValueError without the content,
-    which has keys."""
+def decode_setup(line: bytes) -> WireGuardSetup:
+    """The reverse of `encode_setup`. Raises ValueError without the content, which has keys."""
     try:
         said = json.loads(line)
         private_key = _key(said["privateKey"]) if "privateKey" in said else b""
-        peers = tuple(_peer(each, parse) for each in said["peers"])
+        peers = tuple(map(_peer, said["peers"]))
         hosts = tuple(map(str, said["hosts"]))
         return WireGuardSetup(str(said["device"]), int(said["mtu"]), peers, private_key, hosts)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -114,13 +112,13 @@ def _said(peer: WireGuardPeer) -> dict[str, Any]:
     return {**said, "sharedKey": peer.shared_key.hex()} if peer.shared_key else said
 
 
-def _peer(said: dict[str, Any], parse: Callable[[str], Prefix] = Prefix.parse) -> WireGuardPeer:
+def _peer(said: dict[str, Any]) -> WireGuardPeer:
     if not isinstance(said["blocks"], list) or not isinstance(said["underlay"], str):
         raise TypeError
     return WireGuardPeer(
         _key(said["key"]),
         # Tuples made from an iterator pile up in CPython's free lists, 2,000 of each length.
-        tuple([parse(block) for block in said["blocks"]]),
+        tuple([Prefix.parse(block) for block in said["blocks"]]),
         said["underlay"],
         int(said["port"]),
         int(said["keepAlive"]),

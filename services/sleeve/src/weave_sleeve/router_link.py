@@ -22,7 +22,6 @@ import socket
 from collections.abc import Iterator
 from dataclasses import astuple, dataclass
 
-from weave_model.prefix import Prefix
 from weave_model.wireguard import WireGuardSetup, WireGuardState, decode_setup, encode_state
 
 _CHUNK = 65536
@@ -97,7 +96,7 @@ class RouterLink:
         if not content:
             raise ConnectionResetError("the router has closed the connection")
         *lines, self._unread = (self._unread + content).split(b"\n")
-        yield from (decode_setup(line, parse_block) for line in lines)
+        yield from map(decode_setup, lines)
 
 
 def must_stay(path: str) -> bool:
@@ -110,13 +109,3 @@ def must_stay(path: str) -> bool:
             return line.recv(_CHUNK) == b"stay\n"
     except OSError:
         return True
-
-
-def parse_block(text: str) -> Prefix:
-    """Reads `ADDRESS/LENGTH` without `ipaddress`, which takes 0.2 MB. Raises ValueError."""
-    address, _, length = text.partition("/")
-    try:
-        packed = socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
-    except OSError:
-        raise ValueError(f"{text!r} is not an address range") from None
-    return Prefix.from_bytes(packed, int(length))
