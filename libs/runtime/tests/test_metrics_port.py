@@ -19,7 +19,7 @@ from weave_runtime.configuration.config import ConfigError, load
 from weave_runtime.lifecycle.options import MetricsOptions
 from weave_runtime.metrics.gathering import gather, gather_failures
 from weave_runtime.metrics.metrics_port import MetricsPort
-from weave_runtime.network.http import HttpServer
+from weave_runtime.network.http import HttpServer, Page
 from weave_runtime.rpc.server import Server
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.testing.waiting import eventually
@@ -64,6 +64,18 @@ async def test_page_has_the_metrics_of_each_service_that_answers() -> None:
     assert [each.labels["service"] for each in failures] == ["gossip", "cni-shim"]
     memory = families["process_resident_memory_bytes"].samples
     assert [each.labels["service"] for each in memory] == ["gossip", "cni-shim"]
+
+
+async def test_page_of_another_program_is_left_out() -> None:
+    class Other(HttpServer):
+        async def page(self, path: str) -> Page:
+            return Page(b"<html>no metrics here</html>\n")
+
+    async with Other("127.0.0.1:0", ready=str) as other:
+        text = await gather([("npc", f"127.0.0.1:{other.port}")])
+
+    assert "html" not in text
+    assert 'weave_service_up{service="npc"} 0' in text
 
 
 @contextlib.asynccontextmanager

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from http import HTTPStatus
+
+# It takes 3 MiB, which only an agent that is scraped pays.
+lazy from prometheus_client import Metric, generate_latest
+lazy from prometheus_client.parser import text_string_to_metric_families
 
 from weave_runtime.configuration.addresses import split_port
 from weave_runtime.network.http_client import HttpError, fetch
@@ -15,23 +19,19 @@ _MAX_BYTES = 4 << 20
 _MAX_FAILURE_LETTERS = 10_000
 _TIMEOUT_S = 2.0
 # Every process has these metrics under the same names.
-_OF_PROCESS = re.compile(
-    r"^(?:# (?:HELP|TYPE) )?((?:python|process|weave_service)_\w+).*\n", re.MULTILINE
-)
-_SAMPLE = re.compile(r"(\w+) (\S+)\n")
+_OF_PROCESS = ("process_", "weave_service_")
 
 
 async def gather(services: Sequence[tuple[str, str]]) -> str:
     """The /metrics of these services, and a metric that shows which of them answered."""
     texts = await asyncio.gather(*(_page(address, "/metrics") for _, address in services))
-    pages = [(name, text or "") for (name, _), text in zip(services, texts, strict=True)]
+    pages = {name: _families(text or "") for (name, _), text in zip(services, texts, strict=True)}
     up = [
         "# HELP weave_service_up 1: the metrics of this service could be read.\n",
         "# TYPE weave_service_up gauge\n",
-        *(f'weave_service_up{{service="{name}"}} {int(bool(text))}\n' for name, text in pages),
+        *(f'weave_service_up{{service="{name}"}} {int(bool(pages[name]))}\n' for name in pages),
     ]
-    own = (_OF_PROCESS.sub("", text) for _, text in pages)
-    return "".join([*own, *_of_processes(pages), *up])
+    return generate_latest(_Merged(pages)).decode() + "".join(up)
 
 
 async def gather_failures(services: Sequence[tuple[str, str]]) -> list[str]:
@@ -44,22 +44,32 @@ async def gather_failures(services: Sequence[tuple[str, str]]) -> list[str]:
     return found
 
 
-def _of_processes(pages: Iterable[tuple[str, str]]) -> Iterable[str]:
-    """Memory, CPU time, files and failures of each process, with the name of the service.
+def _families(page: str) -> list[Metric]:
+    try:
+        return list(text_string_to_metric_families(page))
+    except ValueError:
+        # Another program has the port of this service.
+        return []
 
-    A page may contain each family only once, with all its samples together.
-    """
-    families: dict[str, list[str]] = {}
-    for service, text in pages:
-        for line in _OF_PROCESS.finditer(text):
-            if not line[1].startswith("python_"):
-                lines = families.setdefault(line[1], [])
-                sample = _SAMPLE.fullmatch(line[0])
-                if sample:
-                    lines.append(f'{sample[1]}{{service="{service}"}} {sample[2]}\n')
-                elif line[0] not in lines:
-                    lines.append(line[0])
-    return (line for lines in families.values() for line in lines)
+
+@dataclass(frozen=True, slots=True)
+class _Merged:
+    """Has each family once, as a scraper demands. Metrics of a process name their service."""
+
+    pages: Mapping[str, list[Metric]]
+
+    def collect(self) -> Iterable[Metric]:
+        merged: dict[str, Metric] = {}
+        for service, families in self.pages.items():
+            for family in families:
+                if family.name.startswith(_OF_PROCESS):
+                    for sample in family.samples:
+                        sample.labels.setdefault("service", service)
+                if family.name in merged:
+                    merged[family.name].samples += family.samples
+                else:
+                    merged[family.name] = family
+        return [each for each in merged.values() if not each.name.startswith("python_")]
 
 
 async def _page(address: str, path: str) -> str | None:
