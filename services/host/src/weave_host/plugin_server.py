@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
@@ -15,6 +14,7 @@ from typing import Any
 import h11
 
 from weave_model.errors import DomainError
+from weave_runtime.network.http import Limits, Page, exchange
 from weave_runtime.rpc.sockets import claim_socket, only_for_group
 
 Json = dict[str, Any]
@@ -22,8 +22,7 @@ Json = dict[str, Any]
 Calls = Mapping[str, Callable[[Json], Awaitable[Json | None]] | Json]
 
 # Each published port takes about 100 bytes.
-_MAX_BYTES = 8 << 20
-_READ_TIMEOUT_S = 30.0
+_LIMITS = Limits(read_s=30.0, body_bytes=8 << 20)
 
 log = logging.getLogger(__name__)
 
@@ -31,8 +30,9 @@ log = logging.getLogger(__name__)
 async def serve(path: Path, calls: Calls) -> None:
     """Serves until it is cancelled. Raises DomainError or OSError."""
     claim_socket(path)
+    connected = partial(exchange, answer=partial(_page, calls), limits=_LIMITS)
     with only_for_group():
-        server = await asyncio.start_unix_server(partial(_serve, calls), path, start_serving=False)
+        server = await asyncio.start_unix_server(connected, path, start_serving=False)
     try:
         await server.start_serving()
         await asyncio.Future()
@@ -41,25 +41,9 @@ async def serve(path: Path, calls: Calls) -> None:
         path.unlink(missing_ok=True)  # noqa: ASYNC240
 
 
-async def _serve(calls: Calls, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    connection, name, body = h11.Connection(h11.SERVER), "", b""
-    with contextlib.closing(writer), contextlib.suppress(OSError, h11.ProtocolError):
-        async with asyncio.timeout(_READ_TIMEOUT_S):
-            while not isinstance(event := connection.next_event(), h11.EndOfMessage):
-                if event is h11.NEED_DATA:
-                    connection.receive_data(await reader.read(1 << 16))
-                elif isinstance(event, h11.Request):
-                    name = event.target.decode("latin-1")[1:]
-                elif isinstance(event, h11.Data) and len(body) < _MAX_BYTES:
-                    body += event.data
-                else:
-                    return
-        status, answer = await _answer(calls, name, body)
-        content = json.dumps(answer).encode()
-        headers = [("Content-Length", str(len(content))), ("Connection", "close")]
-        for part in (h11.Response(status_code=status, headers=headers), h11.Data(content)):
-            writer.write(connection.send(part) or b"")
-        await writer.drain()
+async def _page(calls: Calls, request: h11.Request, body: bytes) -> Page:
+    status, answer = await _answer(calls, request.target.decode("latin-1")[1:], body)
+    return Page(json.dumps(answer).encode(), status, "application/json")
 
 
 async def _answer(calls: Calls, name: str, body: bytes) -> tuple[HTTPStatus, Json]:

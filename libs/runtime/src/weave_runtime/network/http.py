@@ -1,4 +1,4 @@
-"""Health, readiness and metrics over HTTP/1.1 for kubelets and scrapers; GET and HEAD only."""
+"""Serves HTTP/1.1, one request for each connection: health, readiness, metrics and other pages."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from http import HTTPStatus
 from ipaddress import IPv4Address
@@ -33,7 +33,7 @@ _TEXT = "text/plain; charset=utf-8"
 
 
 class Page(NamedTuple):
-    """An answer to a GET."""
+    """An answer to a request."""
 
     body: bytes
     status: HTTPStatus = HTTPStatus.OK
@@ -43,11 +43,19 @@ class Page(NamedTuple):
 NOT_FOUND = Page(b"not found\n", HTTPStatus.NOT_FOUND)
 
 
+class Limits(NamedTuple):
+    """Bounds one request. Without `body_bytes`, the body of a request is not read."""
+
+    read_s: float
+    answer_s: float | None = None
+    body_bytes: int = 0
+
+
 class PageServer(ABC):
     """Serves pages on `host:port` inside `async with`."""
 
     def __init__(self, address: str, *, option: str, head_timeout_s: float | None = None) -> None:
-        self._head_timeout_s = head_timeout_s or _HEAD_TIMEOUT_S
+        self._limits = Limits(head_timeout_s or _HEAD_TIMEOUT_S, _ANSWER_TIMEOUT_S)
         try:
             host, self._port = split_port(address)
         except ValueError as error:
@@ -116,37 +124,58 @@ class PageServer(ABC):
             del self._open[oldest]
             oldest.transport.abort()
         try:
-            async with asyncio.timeout(self._head_timeout_s):
-                head = await reader.readuntil(b"\r\n\r\n")
-            async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-                writer.write(await self._respond(head))
-                await writer.drain()
-        except TimeoutError, OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
-            pass  # the client has closed the connection or sent an invalid request
+            await exchange(reader, writer, lambda head, _: self._page_of(head), self._limits)
         finally:
             self._open.pop(writer, None)
-            writer.close()
-            with contextlib.suppress(OSError):
-                await writer.wait_closed()
-
-    async def _respond(self, head: bytes) -> bytes:
-        connection = h11.Connection(h11.SERVER)
-        connection.receive_data(head)
-        method = b""
-        try:
-            request = connection.next_event()
-        except h11.RemoteProtocolError as error:
-            page = Page(f"{error}\n".encode(), HTTPStatus.BAD_REQUEST)
-        else:
-            assert isinstance(request, h11.Request)
-            method = request.method
-            page = await self._page_of(request)
-        return b"".join(connection.send(event) or b"" for event in _events(page, method))
 
     async def _page_of(self, request: h11.Request) -> Page:
         if request.method not in (b"GET", b"HEAD"):
             return Page(b"GET and HEAD only\n", HTTPStatus.METHOD_NOT_ALLOWED)
         return await self.page(request.target.decode("latin-1").partition("?")[0])
+
+
+async def exchange(
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    answer: Callable[[h11.Request, bytes], Awaitable[Page]],
+    limits: Limits,
+) -> None:
+    """Reads one request, sends what `answer` gives for its head and body, and closes."""
+    connection, method = h11.Connection(h11.SERVER), b""
+    try:
+        try:
+            async with asyncio.timeout(limits.read_s):
+                request, body = await _read(connection, reader, limits.body_bytes)
+        except h11.RemoteProtocolError as error:
+            page = Page(f"{error}\n".encode(), HTTPStatus.BAD_REQUEST)
+        else:
+            method = request.method
+            async with asyncio.timeout(limits.answer_s):
+                page = await answer(request, body)
+        writer.write(b"".join(connection.send(event) or b"" for event in _events(page, method)))
+        await asyncio.wait_for(writer.drain(), limits.answer_s)
+    except TimeoutError, OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError:
+        pass  # the client has closed the connection or sent an invalid request
+    finally:
+        writer.close()
+        with contextlib.suppress(OSError):
+            await writer.wait_closed()
+
+
+async def _read(
+    connection: h11.Connection, reader: asyncio.StreamReader, body_bytes: int
+) -> tuple[h11.Request, bytes]:
+    connection.receive_data(await reader.readuntil(b"\r\n\r\n"))
+    request, body = connection.next_event(), b""
+    assert isinstance(request, h11.Request)
+    while body_bytes and not isinstance(event := connection.next_event(), h11.EndOfMessage):
+        if isinstance(event, h11.Data):
+            body += event.data
+        else:
+            connection.receive_data(await reader.read(1 << 16))
+        if len(body) > body_bytes:
+            raise h11.RemoteProtocolError(f"the body has more than {body_bytes} bytes")
+    return request, body
 
 
 def _events(page: Page, method: bytes) -> Iterator[h11.Event]:
