@@ -13,7 +13,7 @@ from weave_model.errors import Absent
 from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.changes.ends import End, ends_text
-from weave_npc.core.changes.sides import Turn, Worlds
+from weave_npc.core.changes.sides import VerdictChange, Worlds
 from weave_npc.core.cluster.world import World
 from weave_npc.core.facts import Node, Pod, Protocol
 from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
@@ -129,7 +129,7 @@ async def preview(
     )
 
 
-def turn_texts(turn: Turn) -> tuple[str, str]:
+def turn_texts(turn: VerdictChange) -> tuple[str, str]:
     """The answers of one end before and after, as text."""
     direction = next(judged.direction for judged in turn if judged is not None)
     silent = Judgement(direction, allowed=True, reason=Reason.NOT_SELECTED)

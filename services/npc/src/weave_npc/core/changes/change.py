@@ -1,5 +1,11 @@
-"""Compares two versions of the policies: the connections that would be allowed, and
-those that would be denied."""
+"""Finds the connections that a change of policies would allow, and those that it would deny.
+
+An end is a pod, a node or something outside the cluster. A set of ends is a bit mask.
+A side is the set of ends that have the same policies in one direction. A side sorts all other ends
+into views, and gives the same verdicts to all ends of a view. A connection needs the egress of its
+source's side and the ingress of its destination's side. So a pair of views decides a rectangle:
+all connections from a set of sources to a set of destinations.
+"""
 
 from __future__ import annotations
 
@@ -11,13 +17,13 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family
 from weave_npc.core.changes.ends import End, Ends
-from weave_npc.core.changes.sides import Answers, Side, Turn, View, Worlds, rules, sides
+from weave_npc.core.changes.sides import Answers, Side, VerdictChange, View, Worlds, rules, sides
 from weave_npc.core.changes.traffic import Span, joined, spans
 from weave_npc.core.policies.policy import Direction, Peer
 
 # Sets of `Ends`: the connections from each source to each destination.
 _Rectangle = tuple[int, int]
-_Cause = tuple[Family, Span, Turn]
+_Cause = tuple[Family, Span, VerdictChange]
 _Traffic = tuple[frozenset[Family], tuple[Span, ...]]
 
 
@@ -25,13 +31,13 @@ _Traffic = tuple[frozenset[Family], tuple[Span, ...]]
 class Difference:
     """Connections from each of the sources to each of the destinations change their verdict.
 
-    Left out are connections of a pod to itself, and those that `Ends.near` names for its node.
+    Connections that bypass policies are left out; `Ends.exempt_peers` names them.
     `turns` has the decisions that differ from before. A pair of ends has one difference for each
     verdict, with all its traffic, unless its families differ.
     """
 
     allowed: bool
-    turns: tuple[Turn, ...]
+    turns: tuple[VerdictChange, ...]
     sources: tuple[End, ...]
     destinations: tuple[End, ...]
     families: frozenset[Family]
@@ -55,7 +61,7 @@ class Outcome(NamedTuple):
 
 class _Kind(NamedTuple):
     allowed: bool
-    turns: tuple[Turn, ...]
+    turns: tuple[VerdictChange, ...]
 
 
 def compare(worlds: Worlds, steps: int, is_cancelled: Callable[[], bool] = bool) -> Outcome:
@@ -125,17 +131,18 @@ class _Comparison:
         # A changed side goes first. Often it shows that nothing changes for the other one.
         first, second = (source, destination) if source.is_changed else (destination, source)
         for near in self._views(first, second, family, span):
-            if not second.is_changed and _allows(near.turn, 0) is _allows(near.turn, 1):
+            if not second.is_changed and near.change.was_allowed is near.change.will_be_allowed:
                 continue
             for far in self._views(second, first, family, span):
                 self._steps -= 1
                 egress, ingress = (near, far) if first is source else (far, near)
-                turns = egress.turn, ingress.turn
-                was, will = (all(_allows(turn, moment) for turn in turns) for moment in (0, 1))
+                turns = egress.change, ingress.change
+                was_allowed = all(turn.was_allowed for turn in turns)
+                will_be_allowed = all(turn.will_be_allowed for turn in turns)
                 x, y = source.mask & ingress.mask, destination.mask & egress.mask
-                if was is not will and all(rectangle := self._apart(x, y)):
-                    changed = tuple(turn for turn in turns if turn[0] != turn[1])
-                    yield _Kind(will, changed), rectangle
+                if was_allowed is not will_be_allowed and all(rectangle := self._apart(x, y)):
+                    changed = tuple(turn for turn in turns if turn.before != turn.after)
+                    yield _Kind(will_be_allowed, changed), rectangle
 
     def _views(self, side: Side, other: Side, family: Family, span: Span) -> list[View]:
         """The answers of a side about the ends of the other one."""
@@ -144,15 +151,10 @@ class _Comparison:
     def _apart(self, x: int, y: int) -> _Rectangle:
         """Without ends whose only connections are left out."""
         if y.bit_count() == 1:
-            x &= ~self._ends.near(next(self._ends.of(y)))
+            x &= ~self._ends.exempt_peers(next(self._ends.of(y)))
         if x.bit_count() == 1:
-            y &= ~self._ends.near(next(self._ends.of(x)), is_source=True)
+            y &= ~self._ends.exempt_peers(next(self._ends.of(x)), is_source=True)
         return x, y
-
-
-def _allows(turn: Turn, moment: int) -> bool:
-    judged = turn[moment]
-    return judged is None or judged.allowed
 
 
 def _peers(listed: Collection[Side]) -> set[Peer]:
@@ -217,6 +219,6 @@ def _parts(sets: Iterable[tuple[int, _Rectangle]]) -> list[tuple[int, list[_Rect
     return parts
 
 
-def _turn_order(turn: Turn) -> list[tuple[object, ...]]:
+def _turn_order(turn: VerdictChange) -> list[tuple[object, ...]]:
     """Egress comes first."""
     return [(each.direction, each.reason.name, each.policies, each.rule) for each in turn if each]

@@ -142,9 +142,12 @@ class Ends:
                     for end in self.listed
                 )
 
-    def near(self, end: End, *, is_source: bool = False) -> int:
-        """The end itself. For a pod also its node, and for a node also its pods,
-        unless policies judge this direction."""
+    def exempt_peers(self, end: End, *, is_source: bool = False) -> int:
+        """Returns the ends whose traffic with this one bypasses policies.
+
+        A pod always reaches itself. A pod and its node also reach each other, but with
+        `strict_node_egress` policies judge the connections from the pod to the node.
+        """
         if self._worlds[0].strict_node_egress and is_source is (end.pod is not None):
             return self._bits[end.pod.key] if end.pod else 0
         if end.pod is not None:

@@ -22,9 +22,24 @@ from weave_npc.core.facts import NamedPort, Pod
 from weave_npc.core.policies.policy import Direction, Policy, PortName, Rule
 from weave_npc.core.verdicts.verdict import Flow, Judgement, judge_by
 
-# One direction before and after the change. None: no policy applies at this end.
-Turn = tuple[Judgement | None, Judgement | None]
 Worlds = tuple[World, World]
+
+
+class VerdictChange(NamedTuple):
+    """Has the judgements of one direction. None means that no policy applies at this end."""
+
+    before: Judgement | None
+    after: Judgement | None
+
+    @property
+    def was_allowed(self) -> bool:
+        """Tells whether this end allows the connection before the change."""
+        return self.before is None or self.before.allowed
+
+    @property
+    def will_be_allowed(self) -> bool:
+        """Tells whether this end allows the connection after the change."""
+        return self.after is None or self.after.allowed
 
 
 class Side(NamedTuple):
@@ -45,7 +60,7 @@ class View(NamedTuple):
     """Other ends that get the same answers from a side."""
 
     mask: int
-    turn: Turn
+    change: VerdictChange
 
 
 class Answers:
@@ -76,12 +91,12 @@ class Answers:
     def _ask(self, side: Side, family: Family, span: Span) -> Iterator[View]:
         everything = self._ends.having(family)
         if not any(side.policies):
-            yield View(everything, (None, None))
+            yield View(everything, VerdictChange(None, None))
             return
         parts = [everything]
         for mask in self._told_apart(side, family, span):
             parts = [half for part in parts for half in (part & mask, part & ~mask) if half]
-        found: defaultdict[Turn, int] = defaultdict(int)
+        found: defaultdict[VerdictChange, int] = defaultdict(int)
         for part in parts:
             if turn := self._judge(side, part, family, span):
                 found[turn] |= part
@@ -103,11 +118,12 @@ class Answers:
                 ):
                     yield self._ends.naming(NamedPort(port.name, span.protocol, span.first))
 
-    def _judge(self, side: Side, part: int, family: Family, span: Span) -> Turn | None:
+    def _judge(self, side: Side, part: int, family: Family, span: Span) -> VerdictChange | None:
         """The answer for some of the other ends. None: all of them are left out."""
         is_source = side.direction is Direction.INGRESS
         for far in self._ends.of(part):
-            if others := side.mask & self._ends.pods & ~self._ends.near(far, is_source=is_source):
+            exempt = self._ends.exempt_peers(far, is_source=is_source)
+            if others := side.mask & self._ends.pods & ~exempt:
                 near = next(self._ends.of(others)).pod
                 assert near is not None
                 address = far.address(family, is_source=is_source)
@@ -116,7 +132,7 @@ class Answers:
                 return self._turn(side, near, flow)
         return None
 
-    def _turn(self, side: Side, near: Pod, flow: Flow) -> Turn:
+    def _turn(self, side: Side, near: Pod, flow: Flow) -> VerdictChange:
         """`flow` has the other address at both ends, because `judge` only needs its port."""
         span, asked = Span(flow.protocol, flow.port), (near, side.direction, flow.source, flow)
         moments = zip(self._worlds, self._indexes(side), side.policies, strict=True)
@@ -125,7 +141,9 @@ class Answers:
             for world, index, policies in moments
         )
         # Otherwise each name of a rule would be a difference of its own.
-        return before and replace(before, domain=""), after and replace(after, domain="")
+        return VerdictChange(
+            before and replace(before, domain=""), after and replace(after, domain="")
+        )
 
 
 def sides(direction: Direction, worlds: Worlds, ends: Ends) -> list[Side]:

@@ -45,6 +45,16 @@ def party(pod: Pod) -> Party:
     return Party(Kind.POD, *found, tuple(labels[:_MOST_LABELS]))
 
 
+def split_count(connections: int, names: int) -> list[int]:
+    """Divides connections among the names of an address. The first name is the newest.
+
+    Each older name gets one connection while there are enough, and the newest gets the rest.
+    5 connections and 3 names give 3, 1, 1. 2 connections and 3 names give 1, 1, 0.
+    """
+    older = [1 if number < connections else 0 for number in range(1, names)]
+    return [max(1, connections - sum(older)), *older] if names else []
+
+
 class Parties:
     """Knows the cluster of one moment. `departed` has the pods that have just lost addresses."""
 
@@ -63,14 +73,13 @@ class Parties:
         """The edges of these connections, each with its share of them.
 
         Nothing tells for which name of an address a pod has connected. So each name gets an edge.
-        The older ones get one connection while there are enough, and the newest gets the rest.
         """
         edge, names = self._edge(ends), list[str]()
         if ends.destination and edge.destination.kind is Kind.OUTSIDE:
             names = self._names_of(ends.source, ends.destination)
         # An open connection is found in each period, and must not wander between the names.
-        for number, name in enumerate(sorted(names) if is_open else names):
-            share = int(number < count) if number else max(1, count + 1 - len(names))
+        ordered = sorted(names) if is_open else names
+        for name, share in zip(ordered, split_count(count, len(names)), strict=True):
             yield edge._replace(destination=edge.destination._replace(domain=name)), share
         if not names:
             yield edge, count
