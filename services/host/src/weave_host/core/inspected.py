@@ -77,8 +77,11 @@ def claims_of(containers: Iterable[Inspected]) -> set[Claim]:
 def clashes(
     containers: Iterable[Inspected], names_of: Mapping[int, Collection[int]], domain: str
 ) -> Iterator[tuple[str, str, str]]:
-    """Where Docker's own resolver gives a stranger for a name of the client's project: the client,
-    the name and the stranger. `names_of` has the hashed names of each project."""
+    """Yields the names that Docker resolves to a container of another Compose project.
+
+    Each result has the container that asks, the name, and the container that Docker answers with.
+    `names_of` has the hashed names of each project.
+    """
     running = [each for each in containers if each.is_running]
     clients = {(e.project, net): e for e in running if names_of[e.project] for net in e.aliases}
     for stranger in running:
