@@ -50,7 +50,7 @@ class PlayedOpener:
     def close(self) -> None:
         """The next router has the same opener."""
 
-    def look(self, _: int) -> tuple[int, tuple[str, ...]]:
+    def mtu_and_hosts(self, _: int) -> tuple[int, tuple[str, ...]]:
         return (1420 if self.exists else 0), ()
 
 

@@ -2,6 +2,16 @@
 
 The router opens a TUN device and a UDP socket, and the process `weave_sleeve` carries the packets
 between them. Both keep the descriptors, so either may start again without losing a packet.
+
+A process connects to a unix socket once for each device, and both sides send lines:
+
+    sleeve -> router   "new": it asks for a device
+                       "running", with the descriptors: it has a device already
+                       a `WireGuardState` as JSON, whenever its peers have changed
+                       "leaving": it asks whether it may end
+    router -> sleeve   a `WireGuardSetup` as JSON for each change; the first after "new" comes with
+                       the descriptors
+                       "stay" or "go", as the answer to "leaving"
 """
 
 from __future__ import annotations
@@ -31,8 +41,8 @@ from weave_netlink.wireguard import Device, Endpoint, Peer, Range
 from weave_runtime.tasks.retried import Retried
 
 _CHUNK = 65536
-# A process reads at once.
-_PATIENCE_S = 1.0
+# sleeve reads immediately, so a send that blocks for a second means that it hangs.
+_SEND_TIMEOUT_S = 1.0
 # After a kill, the next process takes the device in less time. Packets wait until then.
 ABSENT_S = 5.0
 
@@ -45,9 +55,9 @@ class Opener(Protocol):
         OSError, with EBUSY if a process has the device already."""
         ...
 
-    def look(self, device: int) -> tuple[int, tuple[str, ...]]:
-        """The current MTU of the TUN device with this descriptor, 0 if it is gone; and the
-        addresses that tunnels of this node have inside WireGuard."""
+    def mtu_and_hosts(self, device: int) -> tuple[int, tuple[str, ...]]:
+        """Returns the MTU of the TUN device with this descriptor, and the addresses that tunnels
+        of this node have inside WireGuard. The MTU is 0 if the device is gone."""
         ...
 
     def close(self) -> None:
@@ -106,17 +116,18 @@ class Sleeves:
         self._server.listen()
         early.replace(path)
         self._selector.register(self._server, selectors.EVENT_READ)
-        self._alarm, self._bell = socket.socketpair()
-        self._selector.register(self._alarm, selectors.EVENT_READ)
+        # `close` writes a byte to this pair, which ends the thread.
+        self._stop_reader, self._stop_writer = socket.socketpair()
+        self._selector.register(self._stop_reader, selectors.EVENT_READ)
         self._thread = threading.Thread(target=self._serve, name="sleeves", daemon=True)
         self._thread.start()
 
     def close(self) -> None:
         """Ends the connections. The processes continue. Idempotent."""
         if self._thread.is_alive():
-            self._bell.send(b".")
+            self._stop_writer.send(b".")
             self._thread.join()
-            for each in (self._server, self._alarm, self._bell, *self._callers):
+            for each in (self._server, self._stop_reader, self._stop_writer, *self._callers):
                 each.close()
             for held in self._devices.values():
                 _close(held.descriptors)
@@ -142,7 +153,7 @@ class Sleeves:
             if held is None:
                 held = self._open(name, port)
             held.private_key = key
-            self._tell(name, held)
+            self._send_setup(name, held)
             self._hand_out()
 
     def set_peers(self, name: str, peers: Iterable[Peer]) -> None:
@@ -157,7 +168,7 @@ class Sleeves:
                         left = tuple(b for b in other.blocks if b not in made.blocks)
                         held.peers[key] = replace(other, blocks=left)
                 held.peers[peer.key] = made
-            self._tell(name, held)
+            self._send_setup(name, held)
 
     def remove_peers(self, name: str, keys: Iterable[bytes]) -> None:
         """See WireGuard."""
@@ -167,7 +178,7 @@ class Sleeves:
             for key in removed:
                 del held.peers[key]
             if removed:
-                self._tell(name, held)
+                self._send_setup(name, held)
 
     def without_headers(self, name: str) -> frozenset[bytes]:
         """The keys of the peers whose packets the process cannot put into VXLAN yet."""
@@ -193,7 +204,9 @@ class Sleeves:
                 # An earlier router has opened it, and the process will say so.
                 raise OSError(_waits(name)) from error
             raise
-        held = self._devices[name] = _Held(descriptors, port, *self._opener.look(descriptors[0]))
+        held = self._devices[name] = _Held(
+            descriptors, port, *self._opener.mtu_and_hosts(descriptors[0])
+        )
         return held
 
     def _present(self, name: str) -> _Held | None:
@@ -201,17 +214,17 @@ class Sleeves:
         held = self._devices.get(name)
         if held is None:
             return None
-        mtu, hosts = self._opener.look(held.descriptors[0])
+        mtu, hosts = self._opener.mtu_and_hosts(held.descriptors[0])
         if not mtu:
             _close(self._devices.pop(name).descriptors)
             self._report()
             return None
         if (mtu, hosts) != (held.mtu, held.hosts):
             held.mtu, held.hosts = mtu, hosts
-            self._tell(name, held)
+            self._send_setup(name, held)
         return held
 
-    def _tell(self, name: str, held: _Held) -> None:
+    def _send_setup(self, name: str, held: _Held) -> None:
         """Tells the process about the device. Without a process, the next one gets it."""
         if held.link is not None:
             try:
@@ -226,7 +239,7 @@ class Sleeves:
         idle = [link for link, caller in self._callers.items() if caller.is_idle]
         for name, held in self._devices.items():
             # A process would end at once with a device that is gone.
-            while held.link is None and idle and self._opener.look(held.descriptors[0])[0]:
+            while held.link is None and idle and self._opener.mtu_and_hosts(held.descriptors[0])[0]:
                 link = idle.pop()
                 with contextlib.suppress(OSError):
                     socket.send_fds(link, [_setup(name, held)], held.descriptors)
@@ -235,7 +248,7 @@ class Sleeves:
     def _serve(self) -> None:
         while True:
             for key, _ in self._selector.select():
-                if key.fileobj is self._alarm:
+                if key.fileobj is self._stop_reader:
                     return
                 with self._lock:
                     if key.fileobj is self._server:
@@ -245,7 +258,7 @@ class Sleeves:
 
     def _accept(self) -> None:
         link, _ = self._server.accept()
-        link.settimeout(_PATIENCE_S)
+        link.settimeout(_SEND_TIMEOUT_S)
         self._callers[link] = _Caller()
         self._selector.register(link, selectors.EVENT_READ)
 
@@ -299,13 +312,13 @@ class Sleeves:
         held.key = state.key
         if held.link is not link:
             held.link = link
-            self._tell(state.device, held)
+            self._send_setup(state.device, held)
 
     def _adopt(self, state: WireGuardState, caller: _Caller) -> _Held:
         """Takes over a device that an earlier router has opened."""
         if len(caller.descriptors) != 3:
             raise ValueError("a device without descriptors")
-        mtu, hosts = self._opener.look(caller.descriptors[0])
+        mtu, hosts = self._opener.mtu_and_hosts(caller.descriptors[0])
         if not mtu:
             raise ValueError("a device that is gone")
         held = _Held(caller.descriptors, _port(caller.descriptors[1]), mtu, hosts)

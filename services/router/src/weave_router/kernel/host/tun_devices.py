@@ -36,7 +36,7 @@ class TunDevices:
             raise
         return device, udp, memory_files.create(name)
 
-    def look(self, device: int) -> tuple[int, tuple[str, ...]]:
+    def mtu_and_hosts(self, device: int) -> tuple[int, tuple[str, ...]]:
         """See Opener."""
         mtu, addresses = tun.look(device)
         return mtu, (*addresses, *self._tunnel_ends())
