@@ -67,8 +67,13 @@ def dns_status(node: Node) -> tuple[str, int]:
 def announce(node: Node, result: str) -> tuple[str, int]:
     """Ends `attach` and `detach`. A host with DNS then sees the change at once."""
     with contextlib.suppress(ServiceError, Failure):
-        ask_host(node, "none")
+        _refresh_names(node)
     return result, 0
+
+
+def _refresh_names(node: Node) -> None:
+    """Lets the host service read the attachments again, as it does before each status."""
+    ask_host(node)
 
 
 def reset(node: Node) -> None:

@@ -29,14 +29,18 @@ def show(
     records: Sequence[Record],
     limit: int,
     missing: Mapping[str, str] | None = None,
-    born: Mapping[str, dt.datetime] | None = None,
+    node_created_at: Mapping[str, dt.datetime] | None = None,
 ) -> int:
     """Prints the calls that would break, and returns the exit status.
 
-    `text` and `records` are those of dry runs. The last two are those of `join`.
+    `text` is the output of the dry run, and `documents` are the policies that it has tried.
+    `records` has the recorded calls of each node, as the new policies judge them.
+    `limit` bounds the number of calls in the list.
+    `missing` gives the cause for each node that has sent no record.
+    `node_created_at` gives the time at which each Node was created. Earlier time is no gap.
     """
     # Pods of one workload can differ in their labels. Those that gain must not hide the others.
-    joined = join([_without_allowed(each) for each in records], "", missing, born)
+    joined = join([_without_allowed(each) for each in records], "", missing, node_created_at)
     broken = [link for link in listing.turned(joined) if link.connections]
     unjudged = [link for link in joined.links if link.is_allowed is None]
     for line in listing.outcomes(replace(joined, links=broken), limit):

@@ -79,9 +79,13 @@ def join(
     records: Sequence[Record],
     namespace: str = "",
     missing: Mapping[str, str] | None = None,
-    born: Mapping[str, dt.datetime] | None = None,
+    node_created_at: Mapping[str, dt.datetime] | None = None,
 ) -> Joined:
-    """`missing` has the cause for each node without an answer, and `born` the times of Nodes."""
+    """Merges the records of several nodes.
+
+    `missing` gives the cause for each node without an answer. The time before `node_created_at`
+    does not count as a gap in the record of a node.
+    """
     same: defaultdict[tuple[Party, Party, str, int, bool], list[Edge]] = defaultdict(list)
     labels: defaultdict[Workload, list[Mapping[str, str]]] = defaultdict(list)
     to_own_node = set[tuple[Party, Party, str, int]]()
@@ -103,7 +107,11 @@ def join(
     links = sorted(found, key=_order)
     recorded = {each for record in records for each in record.namespaces}
     period = _period(records)
-    remarks = [*_absences(missing or {}), *_gaps(records, period, born or {}), *_vagueness(links)]
+    remarks = [
+        *_absences(missing or {}),
+        *_gaps(records, period, node_created_at or {}),
+        *_vagueness(links),
+    ]
     remarks += dict.fromkeys(note for record in records for note in record.notes)
     if not namespace and recorded and ALL not in recorded:
         remarks.append(f"only connections of {words.few(sorted(recorded))} are recorded")
@@ -200,13 +208,13 @@ def _absences(missing: Mapping[str, str]) -> Iterator[str]:
 def _gaps(
     records: Sequence[Record],
     period: tuple[dt.datetime, dt.datetime] | None,
-    born: Mapping[str, dt.datetime],
+    node_created_at: Mapping[str, dt.datetime],
 ) -> Iterator[str]:
     if period is None:
         return
     lacking: defaultdict[str, list[str]] = defaultdict(list)
     for record in records:
-        first = max(period[0], born.get(record.node, period[0]))
+        first = max(period[0], node_created_at.get(record.node, period[0]))
         # A node that has never recorded has an empty period.
         gaps = record.gaps if record.since < record.until else [period]
         times = [
