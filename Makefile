@@ -29,7 +29,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -135,6 +135,10 @@ test-disturbances: system build ## Seeded pairs of disturbances of a host, again
 	TABLE_SEED=$(or $(SEED),1) TABLE_PAIRS=$(if $(CASES),0,$(or $(PAIRS),200)) TABLE_VARIANT=$(VARIANT) TABLE_CASES='$(CASES)' \
 		$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/disturbances/test_table.py $(ARGS)
 
+test-cni-kit: system build ## After a change of tests/contract/cni: run it on the reference plugins, and record its digest; needs root
+	$(PYTEST) tests/contract/cni --cni-plugin=bridge --cni-plugin=ptp -m kernel
+	$(BIN)/python tests/contract/test_cni_kit.py >tests/contract/cni/checked.sha256
+
 test-first-contacts: system build ## Install on nodes that have another network, its leftovers, routes or closed ports; needs root; ARGS='-k k3s'
 	$(PYTEST) -v -n $(WORKERS) --dist loadgroup --tb=short tests/first_contacts $(ARGS)
 
@@ -147,7 +151,7 @@ test-workloads-debian-kernel: system build ## The same on hosts with a bond or a
 	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 \
 		$(PYTEST) -v -p no:cacheprovider --color=no --tb=short tests/workloads/on_debian_kernel.py "$(ARGS)"
 
-test-nightly: system build ## Virtual machines, long simulations, the model, reference plugins, upgrades, full conformance: hours; PARTS='model simulations'
+test-nightly: system build ## Virtual machines, long simulations, the model, upgrades, full conformance: hours; PARTS='model simulations'
 	.ci/nightly $(PARTS)
 
 test-arm64: root setup ## Two nodes with policies, from the arm64 image in QEMU; needs root and Go

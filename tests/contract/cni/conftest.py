@@ -1,6 +1,7 @@
 """CNI 1.1 as tests for any plugin executable.
 
-    pytest tests/contract/cni                         bridge, ptp and weave-net
+    pytest tests/contract/cni                         weave-net
+    make test-cni-kit                                 bridge and ptp, which test the kit
     pytest tests/contract/cni --cni-plugin=mine.json  another one; see subjects.given
 
 Every test is named after a statement of the specification, S01 to S55. Those that a reference
@@ -16,17 +17,17 @@ import pytest
 
 from tests.contract.cni.deviations import DEVIATIONS
 from tests.contract.cni.runtime import Runtime, Subject
-from tests.contract.cni.subjects import NAMES, lab_name, subject, weave
+from tests.contract.cni.subjects import lab_name, subject, weave
 from weave_lab import Lab, LabSpec
 
 _MARKERS = {"weave-net": pytest.mark.lab}
-# The other plugins test the kit, not weave-net.
-_OTHERS = (pytest.mark.kernel, pytest.mark.nightly)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("cni", "CNI conformance")
-    group.addoption("--cni-plugin", help="JSON file that describes the plugin to test")
+    group.addoption(
+        "--cni-plugin", action="append", help="bridge, ptp, or a JSON file that describes a plugin"
+    )
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -34,8 +35,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "plugin" not in metafunc.fixturenames:
         return
     chosen = metafunc.config.getoption("--cni-plugin", default=None)
-    names = [chosen] if chosen else NAMES
-    params = [pytest.param(name, marks=_MARKERS.get(name, _OTHERS)) for name in names]
+    names = chosen or ["weave-net"]
+    params = [pytest.param(name, marks=_MARKERS.get(name, pytest.mark.kernel)) for name in names]
     metafunc.parametrize("plugin", params, indirect=True, scope="session")
 
 

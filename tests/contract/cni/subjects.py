@@ -23,7 +23,6 @@ from weave_lab import Lab, LabSpec
 from weave_lab.cni import BIN_DIR
 
 REFERENCE_DIR = "/usr/lib/cni"
-NAMES = ("bridge", "ptp", "weave-net")
 # The router observes and repairs nothing, so CHECK has something to find.
 OBSERVE = {"router": ("--drift=observe",)}
 
@@ -45,7 +44,7 @@ def lab_name(prefix: str) -> str:
 
 @contextlib.contextmanager
 def subject(name: str) -> Iterator[Subject]:
-    """One of NAMES, or the path of a JSON file that describes another plugin."""
+    """Takes bridge, ptp, weave-net, or the path of a JSON file that describes another plugin."""
     if name == "weave-net":
         with (
             Lab.up(LabSpec(name=lab_name("t-cni"), nodes=1, arguments=OBSERVE)) as lab,
