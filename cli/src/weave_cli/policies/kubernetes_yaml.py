@@ -1,6 +1,7 @@
 """YAML with the meaning that kubectl gives it.
 
 PyYAML only parses. Its loaders read `=`, `y`, `1:30` and dates differently, and have no limits.
+They also refuse an anchor that is defined again, and give `<<` another priority.
 """
 
 from __future__ import annotations
