@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-RARE = {"argparse", "cryptography.x509", "prometheus_client", "opentelemetry", "redis"}
+RARE = {"cryptography.x509", "prometheus_client", "opentelemetry", "redis"}
 FAST_PATH = "weave_router.features.fast_path.kernel.programs"
 GOSSIP = """
 import weave_gossip.kubernetes.cluster

@@ -47,7 +47,7 @@ async def test_optional_libraries_are_not_imported() -> None:
     process = await start("""
         import weave_runtime.rpc.client, weave_runtime.network.http, weave_runtime.rpc.server
         import weave_runtime.rpc.watch, weave_runtime.store
-        optional = {"opentelemetry", "prometheus_client", "redis", "sqlite3", "argparse"}
+        optional = {"opentelemetry", "prometheus_client", "redis", "sqlite3"}
 
         async def main(options, supervisor):
             tell(sorted(optional & {name.partition(".")[0] for name in sys.modules}))

@@ -19,6 +19,7 @@ import typing
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -251,7 +252,13 @@ def _refuse_former_state_dir(state_dir: _Option, environ: Mapping[str, str]) -> 
 def _parser(options: Sequence[_Option], prog: str = "") -> argparse.ArgumentParser:
     words = "".join(f" [{item.label.upper()}...]" for item in options if item.spec.positional)
     parser = argparse.ArgumentParser(
-        prog, f"{prog} [options]{words}", add_help=False, allow_abbrev=False, exit_on_error=False
+        prog,
+        f"{prog} [options]{words}",
+        # To ask for the terminal's width, each service would import shutil and three compressors.
+        formatter_class=partial(argparse.HelpFormatter, width=100),
+        add_help=False,
+        allow_abbrev=False,
+        exit_on_error=False,
     )
     for item in options:
         is_bool = item.kind is bool
