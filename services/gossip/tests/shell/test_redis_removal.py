@@ -49,7 +49,7 @@ def test_keys_of_other_nodes_stay_also_at_a_second_run(redis_server):
 
 
 def test_failure_names_the_server_without_its_password(redis_server):
-    ended = remove(f"{redis_server.url}?password=s3cret", "n1")
+    ended = remove(f"{redis_server.url}?username=nobody&password=s3cret", "n1")
 
     assert ended.returncode == 1
     assert "must delete its keys from Redis at" in ended.stdout
