@@ -10,7 +10,7 @@ enum { MOST_UNSENT = 2 * CONNECTION_BYTES };
 
 bool connection_is_open(const struct connection *connection)
 {
-	return !connection->tls || tls_is_open(connection->tls);
+	return tls_is_open(connection->tls);
 }
 
 /* Returns how many bytes the socket took, or -1. */
@@ -56,8 +56,6 @@ bool connection_flush(struct connection *connection)
 
 bool connection_write(struct connection *connection, const uint8_t *text, size_t length)
 {
-	if (!connection->tls)
-		return put(connection, text, length);
 	uint8_t room[CONNECTION_BYTES + TLS_RECORD];
 	struct bytes records = {room, 0, sizeof room};
 	return tls_write(connection->tls, text, length, &records) && put(connection, room, records.length);
@@ -67,11 +65,6 @@ bool connection_take(struct connection *connection, const uint8_t *bytes, size_t
 {
 	if (length > CONNECTION_BYTES)
 		return false;
-	if (!connection->tls) {
-		memcpy(text->start + text->length, bytes, length);
-		text->length += length;
-		return true;
-	}
 	uint8_t room[TLS_RECORD];
 	struct bytes answer = {room, 0, sizeof room};
 	bool is_good = tls_read(connection->tls, bytes, length, text, &answer);

@@ -8,7 +8,7 @@ enum { CONNECTION_BYTES = 1 << 18 };
 
 struct connection {
 	int socket;
-	struct tls *tls; /* NULL: the other node has release 0.1.0 */
+	struct tls *tls;
 	uint8_t *unsent; /* what a full socket did not take */
 	size_t unsent_at, unsent_length;
 };

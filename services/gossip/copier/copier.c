@@ -112,7 +112,7 @@ static void limit_queue(const struct path *path)
 	setsockopt(path->local, SOL_SOCKET, SO_RCVBUF, &half, sizeof half);
 }
 
-/* The path owns `tls`, which may be NULL. `began`: the first bytes of the other node, which were read already. False if they
+/* The path owns `tls`. `began`: the first bytes of the other node, which were read already. False if they
  * make no sense. The caller then removes the path. */
 int copier_add(struct copier *copier, int connection, int local, struct tls *tls, const uint8_t *began, size_t length)
 {
@@ -160,8 +160,7 @@ int64_t copier_unused(const struct copier *copier, int connection)
 /* Why TLS has ended the path. NULL: it has not. */
 const char *copier_failure(const struct copier *copier, int connection)
 {
-	const struct tls *tls = copier->paths[connection]->connection.tls;
-	return tls ? tls_failure(tls) : NULL;
+	return tls_failure(copier->paths[connection]->connection.tls);
 }
 
 void copier_free(struct copier *copier)

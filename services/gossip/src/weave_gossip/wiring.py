@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from weave.gossip.v1 import gossip_pb2_grpc, secrets_pb2_grpc
 from weave_gossip.codec.greeting import Greeting
 from weave_gossip.config import Config
-from weave_gossip.core.facts import TCP_PATH_TLS
 from weave_gossip.core.links.gate import Lane
 from weave_gossip.driver.driver import Driver
 from weave_gossip.driver.local_effects import LocalEffects
@@ -168,8 +167,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         known_hosts = KnownHosts(
             views.peers.items, lambda: driver.ask(lambda mesh: mesh.queries.targets()), now
         )
-        earlier_hosts = KnownHosts(views.peers.items, tuple, now, without=TCP_PATH_TLS)
-        tcp_paths = TcpPaths(earlier_hosts, partial(find_member, driver))
+        tcp_paths = TcpPaths(partial(find_member, driver))
         stack.push_async_callback(tcp_paths.close)
         network = TcpNetwork(
             driver, greeting, contexts, settings.port, signer, tcp_paths, views, cluster_uid

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 
 from weave_gossip.core.status import PeerView
 from weave_gossip.driver.node_facts import NodeFacts
@@ -132,15 +131,3 @@ def test_deleted_contains_names_without_a_node_and_those_of_replaced_machines() 
     peers = [peer(A, "a", reachable=True), peer(B, "b")]
 
     assert nodes.deleted(by_name(facts("a"), facts("b")), ["a", "b", "c"], peers) == ["a", "c"]
-
-
-def test_peers_of_another_cluster_are_never_taken_for_deleted_nodes():
-    """A plain host of an earlier release may pass their documents on."""
-    own = replace(peer(A, "a"), cluster_uid="red")
-    away = replace(peer(B, "x"), cluster_uid="blue")
-    namesake = replace(peer(C, "c", "uid-other", reachable=True), cluster_uid="blue")
-    cluster = by_name(facts("a"), facts("c"))
-
-    assert nodes.departed(cluster, [own, away]) == frozenset()
-    assert nodes.deleted(cluster, ["c"], [own, namesake]) == []
-    assert nodes.departed(cluster, [own, replace(away, cluster_uid="red")]) == {B}

@@ -151,15 +151,6 @@ async def test_late_answer_of_another_cluster_is_not_stored(server, store):
     assert (await store.load())["cluster-uid"] == b"ours"
 
 
-async def test_node_with_pods_corrects_a_uid_that_a_former_release_has_left(server, store, settle):
-    await cluster(server, "present")
-
-    await settle(lambda: True)
-
-    assert not await is_new(store)
-    assert (await store.load())["cluster-uid"] == b"present"
-
-
 @pytest.mark.parametrize(("n1", "expected"), [("uid-n1", False), ("registered-again", True)])
 async def test_record_of_another_range_counts_only_against_a_new_node(
     server, store, settle, monkeypatch, n1, expected

@@ -165,10 +165,7 @@ async def test_health_readiness_and_metrics_are_served(
     assert "200 OK" in await get("/healthz")
     assert "200 OK" in await get("/readyz")
     metrics = await get("/metrics")
-    assert (
-        'weave_gossip_connections{encryption="",link_encryption="",state="established"} 1.0'
-        in metrics
-    )
+    assert 'weave_gossip_connections{link_encryption="",state="established"} 1.0' in metrics
     assert "weave_connection_terminations_total 0.0" in metrics
     assert 'weave_gossip_peers{reachable="yes"} 2.0' in metrics
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from services.gossip.tests.shell.handshakes import MakeSide
-from weave_gossip.codec.handshake import decode_verdict, encode_greeting
+from weave_gossip.codec.handshake import decode_verdict
 from weave_gossip.network.errors import LinkError, NoTcpPath
 from weave_gossip.network.link.dialler import reach
 from weave_gossip.network.link.framing import PlainStream, encode_message, read_message
@@ -40,7 +40,7 @@ class Mesh:
     orders: list[Order]
 
     async def dial(self, side: Any) -> TcpPath:
-        return await TcpPaths((), lambda _: None).find(side, self.side.name, [self.target], PORT)
+        return await TcpPaths(lambda _: None).find(side, self.side.name, [self.target], PORT)
 
 
 @pytest.fixture
@@ -52,8 +52,7 @@ async def mesh(make_side: MakeSide, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
 
     monkeypatch.setattr(Process, "carry", carry)
     side, *peers = (make_side(number, "a") for number in (1, 2, 3))
-    # The gateway is also the address of a node.
-    accepted = TcpPaths([GATEWAY], {peer.name: Member(peer.signer.key, ()) for peer in peers}.get)
+    accepted = TcpPaths({peer.name: Member(peer.signer.key, ()) for peer in peers}.get)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         plain = PlainStream(reader, writer)
@@ -115,32 +114,6 @@ async def test_paths_through_gateways_have_a_common_limit(
         await mesh.dial(mesh.peers[1])
 
 
-async def test_peer_of_an_earlier_release_needs_only_a_known_address(mesh: Mesh) -> None:
-    plain = await reach(mesh.target.host, mesh.target.port)
-    plain.write(
-        encode_message(
-            encode_greeting(replace(mesh.peers[0].greeting, datagram_port=PORT, nonce=bytes(16)))
-        )
-    )
-    await read_message(plain)
-
-    assert decode_verdict(await read_message(plain)) is None
-    plain.abort()
-    await eventually(lambda: bool(mesh.orders))
-    assert mesh.orders[0].tls is None
-    # A peer of this release has the same address.
-    with pytest.raises(Absent):
-        await mesh.paths.find(None, mesh.peers[0].name, [Target(GATEWAY, 6783)], PORT)
-
-
-async def test_path_to_a_peer_of_an_earlier_release_has_no_tls(mesh: Mesh) -> None:
-    dialler = TcpPaths((), lambda _: Member(b"", (), has_tls=False))
-
-    # The listener is of this release, so it shows what the dialler has asked for.
-    with pytest.raises(NoTcpPath, match="must use TLS"):
-        await dialler.find(mesh.peers[0], mesh.side.name, [mesh.target], PORT)
-
-
 async def test_unknown_peer_gets_no_path(mesh: Mesh, make_side: MakeSide) -> None:
     with pytest.raises(NoTcpPath, match=f"the peer at {GATEWAY} is not known"):
         await mesh.dial(make_side(9, "a"))
@@ -183,4 +156,4 @@ async def test_error_names_the_reason_of_each_address(mesh: Mesh, make_side: Mak
     targets = [mesh.target, Target("127.0.0.1", 1)]
 
     with pytest.raises(NoTcpPath, match=r"is not known; 127\.0\.0\.1:1: "):
-        await TcpPaths((), lambda _: None).find(make_side(9, "a"), mesh.side.name, targets, PORT)
+        await TcpPaths(lambda _: None).find(make_side(9, "a"), mesh.side.name, targets, PORT)

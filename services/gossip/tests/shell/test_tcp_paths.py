@@ -102,7 +102,7 @@ async def test_path_ends_when_the_caller_has_found_udp_open(
 @pytest.mark.parametrize(
     ("has_name", "reason"), [(True, "this peer must use TLS"), (False, "is not known")]
 )
-async def test_host_of_a_peer_cannot_pretend_an_earlier_release(
+async def test_host_of_a_peer_gets_no_path_without_tls(
     nodes: Nodes, has_name: bool, reason: str
 ) -> None:
     """Each process on a node can send this greeting. It needs no secret."""
@@ -127,8 +127,8 @@ async def test_host_of_a_peer_cannot_pretend_an_earlier_release(
 async def test_path_to_an_external_address_counts_as_behind_nat(make_side, wireguard, own):
     """Trials never pass there. If they counted, packets would never return to UDP."""
     dialler, listener = make_side(1, "a"), make_side(2, "a")
-    near = TcpPaths((), lambda _: Member(b"", [own]))
-    far = TcpPaths((), lambda _: Member(b"", [HOST]))
+    near = TcpPaths(lambda _: Member(b"", [own]))
+    far = TcpPaths(lambda _: Member(b"", [HOST]))
     port, served = wireguard.getsockname()[1], []
 
     async def serve(plain):
@@ -150,7 +150,7 @@ async def test_failed_tls_gives_a_reason_and_no_path(
     make_side: MakeSide, wireguard: socket.socket
 ) -> None:
     dialler, listener, wanted = (make_side(number, "a") for number in (1, 2, 3))
-    near, far = (TcpPaths((), lambda _: Member(b"", [HOST])) for _ in range(2))
+    near, far = (TcpPaths(lambda _: Member(b"", [HOST])) for _ in range(2))
     port, served = wireguard.getsockname()[1], []
 
     async def serve(plain: PlainStream) -> None:
@@ -217,7 +217,7 @@ async def test_refused_host_learns_the_reason(
 ) -> None:
     sides = make_side(1, "a"), make_side(2, "a")
 
-    refusal = await ask(await make_streams(), sides, TcpPaths([HOST], lambda _: None), port)
+    refusal = await ask(await make_streams(), sides, TcpPaths(lambda _: None), port)
 
     assert refusal is not None
     assert reason in refusal.reason
@@ -249,7 +249,7 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
         return played[0]
 
     monkeypatch.setattr(paths, "Process", make)
-    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
+    tcp_paths = TcpPaths(lambda _: Member(b"", [HOST]))
     sides = make_side(1, "a"), make_side(2, "a")
     for _ in range(2):
         assert await ask(await make_streams(), sides, tcp_paths, 6785) is None
@@ -272,7 +272,7 @@ async def test_all_paths_to_a_host_end_when_udp_is_open(
 
 @pytest.mark.parametrize("gateway", [{"is_behind_nat": True}, {"peer": PeerName(b"abcdef")}])
 def test_only_a_handshake_counts_through_a_gateway(gateway: dict[str, Any]) -> None:
-    path = TcpPath(HOST, 6785, is_udp_open=True, **gateway)
+    path = TcpPath(HOST, 6785, PeerName(b"abcdef"), is_udp_open=True, **gateway)
 
     path.learn(Udp.BLOCKED)
 
@@ -284,7 +284,7 @@ async def test_invented_peers_share_the_limit_of_their_host(
 ) -> None:
     monkeypatch.setattr(paths, "Process", PlayedProcess)
     monkeypatch.setattr(paths, "_MOST_FROM_HOST", 1)
-    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
+    tcp_paths = TcpPaths(lambda _: Member(b"", [HOST]))
     listener, first, second = (make_side(number, "a") for number in (1, 2, 3))
 
     assert await ask(await make_streams(), (first, listener), tcp_paths, 6785) is None
@@ -317,7 +317,7 @@ async def test_dial_gives_way_to_a_path_that_the_peer_is_opening(
     monkeypatch.setattr(paths, "Process", SlowProcess)
     monkeypatch.setattr(paths, "reach", refuse)
     monkeypatch.setattr(paths, "_GIVE_WAY_S", PATIENCE_S if is_finished else 0.01)
-    tcp_paths = TcpPaths((), lambda _: Member(b"", [HOST]))
+    tcp_paths = TcpPaths(lambda _: Member(b"", [HOST]))
     peer, own = sides = make_side(1, "a"), make_side(2, "a")
     opening = asyncio.create_task(ask(await make_streams(), sides, tcp_paths, 6785))
     await began.wait()

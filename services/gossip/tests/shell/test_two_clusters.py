@@ -62,7 +62,7 @@ async def test_nodes_of_two_clusters_refuse_each_other_with_the_reason(nodes, st
 
 
 async def test_peer_that_does_not_know_its_cluster_stays_in_the_mesh(nodes, start, clusters):
-    """As an agent of an earlier release does."""
+    """As an agent does that cannot read the namespace kube-system."""
     knowing, unknowing = nodes(2)
     await start(knowing, "red")
     await clusters["red"].delete(NAMESPACE)

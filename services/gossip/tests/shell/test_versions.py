@@ -19,7 +19,6 @@ import pytest
 from services.gossip.tests.shell import frozen_values as values
 from services.gossip.tests.shell.cluster import Node, errors
 from services.gossip.tests.shell.scripted import ScriptedPeer
-from tests.formats.recorded import OLDEST
 from weave.gossip.v1 import gossip_pb2
 from weave.mesh.v1 import mesh_pb2
 from weave_gossip.codec.facts import FactsCodec
@@ -224,11 +223,8 @@ async def test_refusal_of_a_newer_release_keeps_its_text(nodes: Nodes, dial: Dia
 
 
 @pytest.mark.parametrize("we_dial", [False, True])
-@pytest.mark.parametrize(
-    ("protocol", "named"),
-    [(1, "a build before release 0.1.0"), (2, "2..2 (weave 7.0.0); upgrade this node")],
-)
-async def test_incompatible_peer_is_named_on_both_sides(nodes, caplog, we_dial, protocol, named):
+async def test_incompatible_peer_is_named_on_both_sides(nodes, caplog, we_dial):
+    named = "2..2 (weave 7.0.0); upgrade this node"
     caplog.set_level("INFO")
     [node] = nodes(1)
     accepted = asyncio.Queue()
@@ -239,16 +235,11 @@ async def test_incompatible_peer_is_named_on_both_sides(nodes, caplog, we_dial, 
         else:
             await node.start()
             stream = PlainStream(*await asyncio.open_connection("127.0.0.1", node.config.port))
-        first = greeting(min_protocol=protocol, max_protocol=protocol)
-        first.software_version = "7.0.0" if protocol == 2 else ""
+        first = greeting(min_protocol=2, max_protocol=2)
+        first.software_version = "7.0.0"
         stream.write(encode_message(first.SerializeToString()))
         await read_message(stream)
-        if protocol == 1:
-            stream.write(encode_message(bytes.fromhex(OLDEST["unsigned hello"])))
-            await read_message(stream)
-            told = decode_verdict(await read_message(stream))
-        else:
-            told = decode_hello(await read_message(stream))
+        told = decode_hello(await read_message(stream))
         stream.abort()
 
     assert named in told.reason

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import socket
+import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from services.gossip.tests.shell.sides import credentials
+from weave_gossip.network.link.tls import make_contexts
 from weave_gossip.network.tcp_path.forwarder import Forwarder
 from weave_gossip.network.tcp_path.orders import Event, Order, Report, Tls, read_event, write_order
 
@@ -45,6 +47,12 @@ def tls(*, is_dialler: bool, secret: str = "a") -> Tls:
     own, peer = ("dialler", "listener") if is_dialler else ("listener", "dialler")
     issued = credentials(secret, "", own)
     return Tls(issued.authority, issued.chain, peer, is_dialler)
+
+
+def dialler(secret: str = "a", name: str = "dialler") -> ssl.SSLContext:
+    """It always trusts the listener."""
+    own = replace(credentials("a", "", name), chain=credentials(secret, "", name).chain)
+    return make_contexts(own).dialling
 
 
 @dataclass(frozen=True)

@@ -6,11 +6,12 @@ import contextlib
 import ctypes
 import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from services.gossip.tests.tcp_path.nodes import connection, local_socket
+from services.gossip.tests.tcp_path.nodes import PATIENCE_S, connection, dialler, local_socket, tls
 from tests.tiers import all_at_night
 from weave_gossip.network.tcp_path.copier import Copier
 
@@ -33,6 +34,11 @@ def test_framing_survives_any_input(inputs: int) -> None:
 def test_other_work_does_not_stop_a_path() -> None:
     """Python handles a descriptor that can be read again at once, as when UDP is open."""
     near, far = connection()
+
+    def receive() -> bytes:
+        with dialler().wrap_socket(far) as secured:
+            return secured.recv(100)
+
     with (
         near,
         far,
@@ -40,18 +46,20 @@ def test_other_work_does_not_stop_a_path() -> None:
         socket.create_connection(always_ready.getsockname()),
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as wireguard,
         contextlib.closing(Copier()) as copier,
+        ThreadPoolExecutor(1) as pool,
     ):
         wireguard.bind(("127.0.0.1", 0))
         with local_socket(wireguard.getsockname()) as local:
             copier.watch(always_ready.fileno())
-            copier.add(near.fileno(), local.fileno(), b"", None)
+            copier.add(near.fileno(), local.fileno(), b"", tls(is_dialler=False))
             wireguard.sendto(b"ping" * 8, local.getsockname())
-            far.setblocking(False)
+            far.settimeout(PATIENCE_S)
+            received = pool.submit(receive)
 
-            for _ in range(10):
+            while not received.done():
                 copier.run(1.0)
 
-            assert far.recv(100)[2:] == b"ping" * 8
+            assert received.result()[2:] == b"ping" * 8
             copier.remove(near.fileno())
 
 

@@ -20,8 +20,10 @@ from services.gossip.tests.tcp_path.nodes import (
     THERE,
     Address,
     connection,
+    dialler,
     joined,
     local_socket,
+    tls,
     wireguard,
 )
 from weave_gossip.network.tcp_path import trial
@@ -49,7 +51,7 @@ def ordered(device: socket.socket) -> Iterator[tuple[socket.socket, socket.socke
     near, far = connection()
     with ours, theirs, far:
         with near, local_socket(device.getsockname()) as local:
-            write_order(ours, Order(1), near.fileno(), local.fileno())
+            write_order(ours, Order(1, tls=tls(is_dialler=False)), near.fileno(), local.fileno())
         yield ours, theirs, far
 
 
@@ -108,24 +110,27 @@ def test_process_ends_with_its_last_path(devices: Devices) -> None:
 
 
 def test_path_ends_when_the_other_node_sends_no_datagrams(devices: Devices) -> None:
-    with ordered(devices[0]) as (ours, theirs, far):
+    with running(devices[0]) as (_, far):
         far.send(bytes(100))
 
-        Forwarder(theirs).run()
-
-        assert [read_event(ours).event for _ in range(2)] == [Event.OPENED, Event.ENDED]
+        assert far.recv(_LARGEST) == b""
 
 
 def test_process_reads_all_orders_before_it_ends(devices: Devices) -> None:
     with ordered(devices[0]) as (ours, theirs, far):
         write_end(ours, 1)
         with local_socket(devices[0].getsockname()) as local:
-            write_order(ours, Order(2, began=bytes(9)), far.fileno(), local.fileno())
+            write_order(
+                ours,
+                Order(2, began=bytes(9), tls=tls(is_dialler=False)),
+                far.fileno(),
+                local.fileno(),
+            )
 
         Forwarder(theirs).run()
         ours.setblocking(False)
 
-        assert [read_event(ours).number for _ in range(3)] == [1, 1, 2]
+        assert [read_event(ours).number for _ in range(2)] == [1, 2]
 
 
 def test_path_without_its_sockets_ends(devices: Devices) -> None:
@@ -150,14 +155,15 @@ def as_stream(datagrams: list[bytes]) -> bytes:
 @contextmanager
 def running(device: socket.socket) -> Iterator[tuple[Address, socket.socket]]:
     """A process with one path: where WireGuard reaches it, and the far end of its connection."""
-    with ordered(device) as (ours, theirs, far):
-        far.settimeout(PATIENCE_S)
+    with ordered(device) as (ours, theirs, plain):
+        plain.settimeout(PATIENCE_S)
         thread = threading.Thread(target=Forwarder(theirs).run)
         thread.start()
         device.settimeout(PATIENCE_S)
-        far.sendall(as_stream([PING]))
-        _, place = device.recvfrom(_LARGEST)
-        yield place, far
+        with dialler().wrap_socket(plain) as far:
+            far.sendall(as_stream([PING]))
+            _, place = device.recvfrom(_LARGEST)
+            yield place, far
         ours.close()
         thread.join(PATIENCE_S)
 

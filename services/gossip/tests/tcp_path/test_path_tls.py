@@ -8,23 +8,22 @@ import ssl
 import threading
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from multiprocessing.connection import wait
 
 import pytest
 
-from services.gossip.tests.shell.sides import credentials
 from services.gossip.tests.tcp_path.nodes import (
     HERE,
     PATIENCE_S,
     Address,
     connection,
+    dialler,
     local_socket,
     tls,
     wireguard,
 )
 from services.gossip.tests.tcp_path.test_forwarder import PING, PONG, as_stream
-from weave_gossip.network.link.tls import make_contexts
 from weave_gossip.network.tcp_path.forwarder import Forwarder
 from weave_gossip.network.tcp_path.orders import Event, Order, Report, read_event, write_order
 
@@ -60,12 +59,6 @@ def listener() -> Iterator[Listener]:
         with ours:
             yield Listener(device, place, ours, far)
         thread.join(PATIENCE_S)
-
-
-def dialler(secret: str = "a", name: str = "dialler") -> ssl.SSLContext:
-    """It always trusts the listener."""
-    own = replace(credentials("a", "", name), chain=credentials(secret, "", name).chain)
-    return make_contexts(own).dialling
 
 
 def test_datagrams_wait_for_the_handshake_and_pass_inside_tls(listener: Listener) -> None:

@@ -36,9 +36,9 @@ class Greeting:
     secret_optional: bool = False
     # The dialler wants no link, but a TCP path to this UDP port of the other node. 0: a link.
     datagram_port: int = 0
-    # The peer that asks for this path. None: it has an earlier release.
+    # The peer that asks for this path.
     datagram_peer: PeerName | None = None
-    # TLS follows the verdict about this path.
+    # TLS follows the verdict about this path. A path without it is refused.
     datagram_tls: bool = False
     # The version of the build. Empty: an earlier release.
     software_version: str = ""

@@ -22,11 +22,6 @@ _MAX_ALTERNATIVES = 8
 _MAX_VERSION = 64
 
 
-class UnsignedHelloError(ValueError):
-    """The Hello is that of a build without signatures. The text is for the operators of both
-    sides."""
-
-
 def encode_greeting(greeting: Greeting) -> bytes:
     """The bytes for the wire and for the greeting digest."""
     return mesh_pb2.Greeting(
@@ -90,12 +85,6 @@ def decode_hello(data: bytes) -> tuple[Hello, bytes] | Refusal:
     if not message.name and (refusal := _refusal_in_place_of(data)):
         return refusal
     check_identity(message)
-    if not message.key and not message.proof:
-        peer = f"{PeerName(message.name)}({printable(message.nickname[:MAX_NICKNAME])})"
-        raise UnsignedHelloError(
-            f"incompatible peer {peer}: it runs a build before release 0.1.0, such as 8b88488 "
-            "(protocol 1 without signatures); upgrade all nodes with that build together"
-        )
     if len(message.key) != KEY_BYTES:
         raise ValueError(f"key of {len(message.key)} bytes, not {KEY_BYTES}")
     if not 0 < message.listen_port < 1 << 16:

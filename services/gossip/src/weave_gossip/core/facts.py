@@ -10,7 +10,7 @@ from weave_model.peer import PeerName
 # How many bytes of a key a list of links contains. Enough to tell two keys of one peer apart.
 TAG_BYTES = 4
 
-# A feature: the peer uses TLS on its TCP paths for packets of pods.
+# A feature of every peer. 0.4.0 uses TLS on a TCP path only with a peer that announces it.
 TCP_PATH_TLS = "tcp-path-tls"
 # A feature, followed by a range. The peer has widened that range, and accepts peers that have not.
 WIDENED = "widened:"

@@ -42,11 +42,6 @@ class Queries:
         """Where the peer listens, preferred first. Empty for an unknown peer."""
         return self._directory.addresses(peer)
 
-    def features(self, peer: PeerName) -> tuple[str, ...]:
-        """What the release of the peer can do. Empty for an unknown peer."""
-        facts = self._directory.facts(peer)
-        return facts.features if facts is not None else ()
-
     def key(self, peer: PeerName) -> bytes | None:
         """The public key of another peer. None: it is no member of the mesh."""
         return self._keyring.key_of_peer(peer) if peer in self._directory.names() else None

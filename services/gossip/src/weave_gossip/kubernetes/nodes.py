@@ -55,7 +55,7 @@ def departed(nodes: Mapping[str, NodeFacts], peers: Iterable[PeerView]) -> froze
     runs on it. A peer has also departed if another peer is reachable on its Node: then the machine
     came back without its state.
     """
-    peers = _without_other_clusters(peers)
+    peers = list(peers)
     if all(peer.reachable for peer in peers):
         return frozenset()
     uids = {node.uid: node.name for node in nodes.values()}
@@ -82,15 +82,8 @@ def deleted(
     It is for peers that are not in `peers`. If another peer runs on their Node, their machine was
     replaced.
     """
-    taken = {peer.nickname for peer in _without_other_clusters(peers) if peer.reachable}
+    taken = {peer.nickname for peer in peers if peer.reachable}
     return [name for name in names if name not in nodes or name in taken]
-
-
-def _without_other_clusters(peers: Iterable[PeerView]) -> list[PeerView]:
-    """A peer of an earlier release may have links to two clusters."""
-    peers = list(peers)
-    own = next((peer.cluster_uid for peer in peers if peer.is_self), "")
-    return [peer for peer in peers if not own or peer.cluster_uid in ("", own)]
 
 
 def _serves(item: Mapping[str, Any]) -> bool:

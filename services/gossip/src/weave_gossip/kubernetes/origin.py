@@ -115,10 +115,6 @@ class Origin:
         nodes, own = stored_uids(entries), self._config.kube_node
         own_uid = await self._uid(f"{NODES}/{own}")
         is_same_node = nodes.get(own) == own_uid
-        if is_other and is_same_node and not is_idle:
-            # An earlier release has run here in the meantime, which does not update the key.
-            await self._store.commit({identity.KEY: now.encode()})
-            return ""
         if is_other:
             return f"{_OTHER_CLUSTER}, whose namespace kube-system has the UID {was}"
         if own in nodes and own_uid and not is_same_node:

@@ -21,10 +21,7 @@ class KnownHosts:
         peers: Mapping[PeerName, PeerView],
         targets: Callable[[], Iterable[str]],
         clock: Callable[[], float],
-        without: str | None = None,
     ) -> None:
-        """`without`: peers with this feature do not count."""
-        self._without = without
         self._peers = peers
         self._targets = targets
         self._clock = clock
@@ -40,9 +37,7 @@ class KnownHosts:
 
     def _find(self) -> Iterable[str]:
         for peer in self._peers.values():
-            if self._without not in peer.features:
-                yield from map(address_text, peer.underlay_addresses)
-            if self._without is None:
-                yield from peer.external_addresses
+            yield from map(address_text, peer.underlay_addresses)
+            yield from peer.external_addresses
         for text in self._targets():
             yield parse_target(text, 1).host

@@ -1,8 +1,8 @@
 """Keeps two Kubernetes clusters out of one mesh. No I/O.
 
 Each would take the other's unreachable nodes for deleted ones, and take over their addresses. A
-Hello names the cluster by the UID of its namespace kube-system. Earlier releases name none, and
-are accepted. A plain host names the cluster of its peers, so that it cannot connect two.
+Hello names the cluster by the UID of its namespace kube-system. A plain host names the cluster of
+its peers, so that it cannot connect two. A peer that knows no cluster names none, and is accepted.
 """
 
 from __future__ import annotations

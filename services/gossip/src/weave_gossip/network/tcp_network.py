@@ -10,7 +10,6 @@ from dataclasses import replace
 
 from weave_gossip.codec.greeting import Greeting
 from weave_gossip.core.effects import LinkId
-from weave_gossip.core.facts import TCP_PATH_TLS
 from weave_gossip.core.keys.signatures import Signer
 from weave_gossip.core.membership.directory import addresses_of
 from weave_gossip.core.messages import Hello, Message, Refusal, RefusalCode
@@ -40,8 +39,7 @@ log.addFilter(once_per(60))
 def find_member(driver: Driver, peer: PeerName) -> Member | None:
     """What the mesh knows of a peer that asks for a TCP path. None: it is unknown."""
     key, addresses = driver.ask(lambda mesh: (mesh.queries.key(peer), mesh.queries.addresses(peer)))
-    has_tls = TCP_PATH_TLS in driver.ask(lambda mesh: mesh.queries.features(peer))
-    return Member(key, {parse_target(each, 1).host for each in addresses}, has_tls) if key else None
+    return Member(key, {parse_target(each, 1).host for each in addresses}) if key else None
 
 
 class TcpNetwork:

@@ -33,21 +33,15 @@ class MeshCollector(Collector):
         )
         connections = GaugeMetricFamily(
             "weave_gossip_connections",
-            "Links, and addresses without one. Packets of pods do not use links. "
-            "The label encryption is the former name of link_encryption.",
-            labels=["state", "link_encryption", "encryption"],
+            "Links, and addresses without one. Packets of pods do not use links.",
+            labels=["state", "link_encryption"],
         )
         for state in ConnectionState:
-            connections.add_metric([state.value, self._encryption, self._encryption], states[state])
+            connections.add_metric([state.value, self._encryption], states[state])
         yield connections
         yield CounterMetricFamily(
             "weave_connection_terminations",
             "Links that have ended.",
-            value=status.terminated_connections,
-        )
-        yield CounterMetricFamily(
-            "weave_gossip_connection_terminations",
-            "The former name of weave_connection_terminations_total.",
             value=status.terminated_connections,
         )
         peers = GaugeMetricFamily(

@@ -18,7 +18,6 @@ from typing import Protocol
 
 from weave_gossip.codec.greeting import Agreement, Greeting, greeting_digest, judge
 from weave_gossip.codec.handshake import (
-    UnsignedHelloError,
     decode_greeting,
     decode_hello,
     decode_verdict,
@@ -126,11 +125,6 @@ async def agree(
             own = replace(own, proof=side.sign(hello_bytes(own, digest)))
             stream.write(encode_message(encode_hello(own, digest)))
             hello, their_digest = await _read_hello(stream)
-    except UnsignedHelloError as error:
-        # That side has our Hello, and reads a verdict next.
-        too_old = Refusal(RefusalCode.PROTOCOL, str(error))
-        await tell(stream, encode_verdict(too_old))
-        raise LinkError(too_old) from error
     except LinkError as error:
         if error.refusal.code is RefusalCode.MALFORMED and not error.told_by_peer:
             await tell(stream, encode_refusal(error.refusal))
@@ -146,17 +140,12 @@ async def agree(
 
 
 async def greet(
-    plain: PlainStream,
-    side: Side,
-    *,
-    outbound: bool,
-    datagram_port: int = 0,
-    datagram_tls: bool = True,
+    plain: PlainStream, side: Side, *, outbound: bool, datagram_port: int = 0
 ) -> Greeted:
     """Exchanges the greetings. See `set_up`."""
     mine = replace(side.greeting, nonce=os.urandom(NONCE_BYTES), datagram_port=datagram_port)
     if datagram_port:
-        mine = replace(mine, datagram_peer=side.own_hello(0).name, datagram_tls=datagram_tls)
+        mine = replace(mine, datagram_peer=side.own_hello(0).name, datagram_tls=True)
     my_bytes = encode_greeting(mine)
     async with step("greeting"):
         plain.write(encode_message(my_bytes))
@@ -183,8 +172,6 @@ async def _read_hello(stream: ByteStream) -> tuple[Hello, bytes]:
     data = await read_message(stream, MAX_HELLO_BYTES)
     try:
         decoded = decode_hello(data)
-    except UnsignedHelloError:
-        raise
     except ValueError as error:
         raise LinkError(Refusal(RefusalCode.MALFORMED, f"malformed hello: {error}")) from error
     if isinstance(decoded, Refusal):

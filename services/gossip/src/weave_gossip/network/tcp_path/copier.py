@@ -65,10 +65,10 @@ class Copier:
         """The reverse of `watch`."""
         self._poll.unregister(descriptor)
 
-    def add(self, connection: int, local: int, began: bytes, tls: Tls | None) -> None:
-        """Copies between these two, with `tls` only after its handshake. `began`: bytes of the
+    def add(self, connection: int, local: int, began: bytes, tls: Tls) -> None:
+        """Copies between these two, after the handshake of `tls`. `began`: bytes of the
         connection that were read already. Raises ValueError if they make no sense."""
-        session = self._session(tls) if tls else None
+        session = self._session(tls)
         if not self._library.copier_add(
             self._copier, connection, local, session, began, len(began)
         ):

@@ -82,14 +82,13 @@ class Forwarder:
         self._paths[number] = path
         for each in (path.connection, path.outside):
             self._numbers[each.fileno()] = number
-        if order.tls is None:
-            write_event(self._orders, number, Event.OPENED)
 
     def _open(self, sockets: list[socket.socket], order: Order) -> Path:
         """Raises OSError if the connection has broken, and ValueError if a socket is missing or the
         other node has sent nonsense."""
         # The kernel leaves sockets out if the process has too many.
         connection, local = sockets
+        assert order.tls is not None
         path = Path(connection, local, Trial(time.monotonic(), is_behind_nat=order.is_behind_nat))
         try:
             self._copier.add(connection.fileno(), local.fileno(), order.began, order.tls)

@@ -52,7 +52,7 @@ class Order(NamedTuple):
     # The other node cannot send to this one over UDP, except in answer.
     is_behind_nat: bool = False
     is_end: bool = False
-    # None: the other node has release 0.1.0.
+    # None only with `is_end`.
     tls: Tls | None = None
 
 

@@ -7,7 +7,7 @@ import enum
 import itertools
 import logging
 import socket
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from weave_gossip.codec.handshake import decode_verdict, encode_verdict
@@ -66,6 +66,8 @@ class TcpPath:
 
     host: str
     port: int
+    # The name in the certificate of the other node.
+    certified: PeerName
     local_port: int = 0
     # UDP would carry its datagrams, too.
     is_udp_open: bool = False
@@ -73,8 +75,6 @@ class TcpPath:
     peer: PeerName | None = None
     # This node has dialled through a gateway: its own, or that of the peer.
     is_behind_nat: bool = False
-    # The name in the certificate of the other node. None: the path has no TLS.
-    certified: PeerName | None = None
 
     @property
     def end(self) -> PeerName | str:
@@ -94,11 +94,9 @@ class TcpPath:
 class TcpPaths:
     """Opens and accepts paths. A path ends when WireGuard does not use it any more."""
 
-    def __init__(self, earlier_hosts: Container[str], members: Members) -> None:
-        """Only `members` may open a path to this node. A peer of an earlier release does not tell
-        its name, so it must be at one of the `earlier_hosts`."""
+    def __init__(self, members: Members) -> None:
+        """Only `members` may open a path to this node."""
         self._members = members
-        self._earlier_hosts = earlier_hosts
         self._paths: dict[int, TcpPath] = {}
         # Accepted paths before the end of their handshake. Each future is done with it.
         self._arriving: dict[asyncio.Future[None], TcpPath] = {}
@@ -124,9 +122,8 @@ class TcpPaths:
             # WireGuard would alternate between two paths.
             await asyncio.wait(arriving, timeout=_GIVE_WAY_S)
         known = {n: p for n, p in self._paths.items() if p.port == port and p.end in ends}
-        if self._has_tls(peer):
-            # A former node may have had the same address.
-            known = {n: p for n, p in known.items() if p.certified == peer}
+        # A former node may have had the same address.
+        known = {n: p for n, p in known.items() if p.certified == peer}
         for path in known.values():
             path.learn(udp)
         if any(path.is_udp_open for path in known.values()):
@@ -175,29 +172,22 @@ class TcpPaths:
         if greeted.datagram_port not in WIREGUARD_PORTS:
             reason = f"WireGuard has no port {greeted.datagram_port}"
             return Refusal(RefusalCode.MALFORMED, reason)
-        path, peer = TcpPath(host, greeted.datagram_port), greeted.datagram_peer
-        member = self._members(peer) if peer is not None else None
-        if member is None and (peer is not None or host not in self._earlier_hosts):
+        peer = greeted.datagram_peer
+        if peer is None or (member := self._members(peer)) is None:
             # Any host can choose the name, so it stays out of the log.
             return Refusal(RefusalCode.UNSPECIFIED, f"the peer at {host} is not known")
-        if member is not None and member.has_tls and not greeted.datagram_tls:
+        if not greeted.datagram_tls:
             return _NO_TLS
-        if member is not None and host not in member.hosts:
+        path = TcpPath(host, greeted.datagram_port, peer)
+        if host not in member.hosts:
             if refusal := await check_proof(plain, side, greeted, member.key):
                 return refusal
             path.peer = peer
-        path.certified = peer if greeted.datagram_tls else None
         return self._limit(path) or path
-
-    def _has_tls(self, peer: PeerName) -> bool:
-        member = self._members(peer)
-        return member is None or member.has_tls
 
     def _limit(self, path: TcpPath) -> Refusal | None:
         others = self._paths.values()
-        # Paths without TLS need no certificate, so they must not use up the limit of the others.
-        alike = (each for each in others if bool(each.certified) == bool(path.certified))
-        if sum(each.end == path.end for each in alike) >= _MOST_FROM_HOST:
+        if sum(each.end == path.end for each in others) >= _MOST_FROM_HOST:
             reason = f"this host already has {_MOST_FROM_HOST} such connections"
         elif path.peer and sum(bool(other.peer) for other in others) >= _MOST_THROUGH_GATEWAYS:
             reason = f"{_MOST_THROUGH_GATEWAYS} such connections already come through gateways"
@@ -208,10 +198,7 @@ class TcpPaths:
     async def _dial(self, side: Side, peer: PeerName, target: Target, port: int) -> TcpPath:
         plain = await reach(target.host, target.port)
         try:
-            has_tls = self._has_tls(peer)
-            greeted = await greet(
-                plain, side, outbound=True, datagram_port=port, datagram_tls=has_tls
-            )
+            greeted = await greet(plain, side, outbound=True, datagram_port=port)
             if greeted.agreement.key_id is None:
                 raise LinkError(_NO_SECRET)
             refusal = await _read_verdict(plain)
@@ -223,8 +210,7 @@ class TcpPaths:
                 raise LinkError(refusal, told_by_peer=True)
             member = self._members(peer)
             is_behind_nat |= member is not None and target.host not in member.hosts
-            path = TcpPath(target.host, port, is_behind_nat=is_behind_nat)
-            path.certified = peer if has_tls else None
+            path = TcpPath(target.host, port, peer, is_behind_nat=is_behind_nat)
             await self._add(plain, path, _credentials(side, greeted), outbound=True)
         except BaseException:
             plain.abort()
@@ -237,9 +223,7 @@ class TcpPaths:
     ) -> None:
         """Leaves the connection to the process, and gives the path its local port."""
         connection, began = await plain.give_away()
-        tls = (
-            Tls(own.authority, own.chain, str(path.certified), outbound) if path.certified else None
-        )
+        tls = Tls(own.authority, own.chain, str(path.certified), outbound)
         order = Order(next(self._numbers), began, path.is_behind_nat, tls=tls)
         async with step("TLS", _TLS_S):
             with connection, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as local:

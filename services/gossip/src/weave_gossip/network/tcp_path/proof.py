@@ -23,8 +23,6 @@ class Member(NamedTuple):
 
     key: bytes
     hosts: Container[str]
-    # Its signed facts say so. So an attacker cannot turn TLS off by changing a greeting.
-    has_tls: bool = True
 
 
 # None: the peer is unknown.
