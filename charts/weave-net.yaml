@@ -590,6 +590,7 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: retry}
+            - {name: WEAVE_POD_SOURCE, value: auto}
             - {name: WEAVE_STRICT_NODE_EGRESS, value: "true"}
             - {name: WEAVE_CLUSTER_DOMAIN, value: "cluster.local"}
             - {name: WEAVE_NAME_GRACE, value: "60s"}

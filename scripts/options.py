@@ -32,6 +32,8 @@ _MARK = "Written by `make chart` from the declarations of options. Do not edit."
 _SOURCES = ("cli/src/**/*.py", "libs/*/src/**/*.py", "services/*/src/**/*.py", "lab/src/**/*.py")
 # Libraries read these variables of the chart without an option.
 _CHART_WITHOUT_OPTION = {"WEAVE_BASE_PORT": "port", "WEAVE_KUBE_API_SERVER": "kubernetes.apiServer"}
+# The services read these values from the ConfigMap of settings.yaml. A variable would override it.
+_LIVE = {"WEAVE_EGRESS", "WEAVE_NAME_SERVERS", "WEAVE_RECORD", "WEAVE_STAGING"}
 _HARMLESS_WITHOUT_OPTION = {"WEAVE_BASE_PORT"}
 # The depth of a container's variables in daemonset.yaml.
 _INDENT = " " * 12
@@ -94,7 +96,7 @@ def _plain(options: Declared, root: Path) -> dict[str, list[_Option]]:
     """For each container, the options that get their chart value as it is."""
     templates = [path for path in (root / CHART).glob("templates/*.*") if path != root / TEMPLATE]
     text = "".join(path.read_text() for path in templates)
-    by_hand = set(re.findall(r"name: (\w+)", text))
+    by_hand = set(re.findall(r"name: (\w+)", text)) | _LIVE
     containers = set(re.findall(r'include "weave-net\.options\.([\w-]+)"', text))
     values = yaml.safe_load((root / CHART / "values.yaml").read_text())
     plain = {

@@ -111,7 +111,7 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- end }}
 {{- end }}
 
-{{/* The ranges that the agents have recorded as "revision:base64". Agents that cannot widen a range record none. */}}
+{{/* The ranges that the agents have recorded as "revision:base64". */}}
 {{- define "weave-net.recordedRanges" -}}
 {{ dig "data" "ranges" "" (lookup "v1" "ConfigMap" .Release.Namespace .Values.name) | splitList ":" | last | b64dec }}
 {{- end }}
@@ -132,13 +132,11 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- define "weave-net.rangesStay" -}}
 {{- $agents := lookup "apps/v1" "DaemonSet" .Release.Namespace .Values.name }}
 {{- $present := list }}
-{{- $record := "" }}
-{{- $isEarlier := eq (dig "metadata" "labels" "app.kubernetes.io/version" "" $agents) "0.1.0" }}
 {{- if and .Values.ipam.ranges (gt (int (dig "status" "numberReady" 0 $agents)) 0) }}
 {{- range dig "spec" "template" "spec" "containers" list $agents }}
 {{- range .env }}{{ if eq .name "IPALLOC_RANGE" }}{{ $present = splitList "," .value }}{{ end }}{{ end }}
 {{- end }}
-{{- $record = include "weave-net.recordedRanges" . }}
+{{- $record := include "weave-net.recordedRanges" . }}
 {{- if and $record (not $present) }}{{ $present = splitList "," $record }}{{ end }}
 {{- end }}
 {{- range $old := $present }}
@@ -151,8 +149,6 @@ The argument is a list: the prefix length, the position, and the bits of each nu
 {{- end }}
 {{- else if or (gt (int $to.length) (int $from.length)) (not (include "weave-net.beginAlike" (list $from $to $to.length))) }}
 {{- fail (printf "ipam.ranges: the running cluster uses %s and cannot change to %s; give a range that contains it, or uninstall weave-net first." $old $new) }}
-{{- else if and (lt (int $to.length) (int $from.length)) (not $record) $isEarlier }}
-{{- fail (printf "ipam.ranges: the running release cannot widen %s; upgrade with that range first, and then change it to %s." $old $new) }}
 {{- else if lt (int $to.length) (int $from.length) }}
 {{- range $node := dig "items" list (lookup "v1" "Node" "" "") }}
 {{- range dig "status" "addresses" list $node }}

@@ -6,11 +6,7 @@ Stops the rendering if a value is too long for a variable or an argument. Linux 
 {{- $defaults := omit (.Files.Get "defaults.json" | mustFromJson) "egress" "gatewayPods" "extraEnv" }}
 {{- /* These become other fields of a pod, or are in the ConfigMap of settings. */}}
 {{- $defaults = omit $defaults "tolerations" "removeAgentFrom" "extraVolumes" "extraVolumeMounts" }}
-{{- if include "weave-net.needsVariables" . }}
-{{- include "weave-net.checkSize" (list "egress" (include "weave-net.egress" .)) }}
-{{- else }}
 {{- $_ := set $defaults "networkPolicy" (omit ($defaults.networkPolicy | default dict) "record" "nameServers") }}
-{{- end }}
 {{- include "weave-net.checkSizes" (list .Values $defaults "") }}
 {{- include "weave-net.checkSize" (list "gatewayPods" (include "weave-net.gatewayPods" .)) }}
 {{- include "weave-net.checkSize" (list "image.pullSecrets with cni.confDir and cni.binDir" (print (include "weave-net.cleanupCommand" .) (include "weave-net.image" .))) }}

@@ -22,7 +22,7 @@ spec:
     {{- else }}
     type: RollingUpdate
     {{- $atOnce := dig "rollingUpdate" "maxUnavailable" .Values.maxUnavailable .Values.updateStrategy }}
-    rollingUpdate: {maxUnavailable: {{ if include "weave-net.restartsTogether" . }}100%{{ else }}{{ $atOnce }}{{ end }}}
+    rollingUpdate: {maxUnavailable: {{ $atOnce }}}
     {{- end }}
   selector:
     matchLabels: {{- include "weave-net.selector" . | nindent 6 }}
@@ -184,7 +184,7 @@ spec:
             - {name: WEAVE_CLUSTER_ID, value: {{ .Values.mesh.clusterId | quote }}}
             {{- include "weave-net.options.gossip" . }}
             - {name: WEAVE_PREFLIGHT, value: "true"}
-            {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
+            - {name: WEAVE_LIVE_SETTINGS, value: {{ .Release.Namespace }}/{{ .Values.name }}-settings}
             {{- with .Values.trustedSubnets }}
             - {name: WEAVE_KUBE_TRUSTED_SUBNETS, value: {{ join "," . | quote }}}
             {{- end }}
@@ -252,7 +252,7 @@ spec:
             {{- with include "weave-net.gatewayPods" . }}
             - {name: WEAVE_GATEWAY_PODS, value: {{ . | quote }}}
             {{- end }}
-            {{- include "weave-net.settingsEnv" (list . "egress") | trim | nindent 12 }}
+            - {name: WEAVE_LIVE_SETTINGS, value: {{ .Release.Namespace }}/{{ .Values.name }}-settings}
             - {name: WEAVE_DIRECT, value: {{ .Values.direct | quote }}}
             - {name: WEAVE_MULTICAST, value: {{ .Values.multicast.enabled | quote }}}
             # YAML reads an unquoted `off` as false.
@@ -294,13 +294,10 @@ spec:
           env:
             - {name: WEAVE_KUBE_NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: WEAVE_UNKNOWN_PODS, value: {{ .Values.networkPolicy.unknownPods }}}
-            {{- /* The image of a former release does not know auto, and takes api without the variable. */}}
-            {{- if ne .Values.networkPolicy.podSource "auto" }}
             - {name: WEAVE_POD_SOURCE, value: {{ .Values.networkPolicy.podSource }}}
-            {{- end }}
             {{- include "weave-net.options.npc" . }}
             - {name: WEAVE_PREFLIGHT, value: "true"}
-            {{- include "weave-net.settingsEnv" (list . "policy") | trim | nindent 12 }}
+            - {name: WEAVE_LIVE_SETTINGS, value: {{ .Release.Namespace }}/{{ .Values.name }}-settings}
             {{- with include "weave-net.apiServerEnv" . }}
             {{- . | trim | nindent 12 }}
             {{- end }}

@@ -133,7 +133,6 @@ kind: ClusterRole
 metadata:
   name: {{ .Values.name }}-taints
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-  {{- include "weave-net.outlivesRollback" . }}
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -148,7 +147,6 @@ kind: ClusterRoleBinding
 metadata:
   name: {{ .Values.name }}-taints
   labels: {{- include "weave-net.labels" . | nindent 4 }}
-  {{- include "weave-net.outlivesRollback" . }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ .Values.name }}-taints}
 subjects:
   - {kind: ServiceAccount, name: {{ .Values.name }}, namespace: {{ .Release.Namespace }}}

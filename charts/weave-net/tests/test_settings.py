@@ -38,11 +38,3 @@ def test_service_knows_the_config_map(service):
     given = environment(containers()[service])
 
     assert given["WEAVE_LIVE_SETTINGS"] == "kube-system/weave-net-settings"
-
-
-def test_image_of_a_former_release_gets_the_variables():
-    found = containers(CHANGED | {"image": {"tag": "0.2.0"}})
-
-    assert environment(found["router"])["WEAVE_EGRESS"] == "shop/*=192.0.2.10"
-    assert environment(found["npc"])["WEAVE_STAGING"] == "admin"
-    assert "WEAVE_LIVE_SETTINGS" not in environment(found["gossip"])

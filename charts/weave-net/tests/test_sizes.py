@@ -20,7 +20,6 @@ OVERSIZED = {
     "image.pullSecrets": {"image": {"pullSecrets": NAMES[:2000]}},
     "cni.binDir": {"cni": {"binDir": f"/{LONG}"}},
     "extraEnv LARGE": {"extraEnv": [{"name": "LARGE", "value": LONG}]},
-    "networkPolicy.record": {"image": {"tag": "0.2.0"}, "networkPolicy": {"record": NAMES}},
 }
 
 

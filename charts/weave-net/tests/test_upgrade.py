@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from scripts.former_releases import unpack
 from tests.k8s.rendering import Object, Refused, one, render
 from tests.k8s.seen_cluster import NAME, SECRET, kinds, present, upgraded
 from weave_kubernetes.testing.api_server import FakeApiServer
@@ -102,39 +101,6 @@ async def test_upgrade_keeps_the_range_that_agents_have_recorded(server, present
         await upgraded(server, tmp_path, {"ipam": {"ranges": ["fd00::/48"]}})
     with pytest.raises(Refused, match=r"uses 10\.244\.0\.0/16 and cannot change"):
         await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.32.0.0/12"]}})
-
-
-async def test_upgrade_does_not_widen_the_range_of_an_earlier_release(server, present, tmp_path):
-    agents = one(render({"ipam": {"ranges": ["10.32.0.0/12"]}}), "DaemonSet")
-    agents["metadata"]["labels"]["app.kubernetes.io/version"] = "0.1.0"
-    path = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
-    server.objects[path] = agents | {"status": {"numberReady": 3}}
-
-    with pytest.raises(Refused, match="upgrade with that range first"):
-        await upgraded(server, tmp_path, {"ipam": {"ranges": ["10.32.0.0/11"]}})
-
-
-@pytest.mark.parametrize(
-    ("release", "at_once"),
-    [
-        ("8b88488", "100%"),
-        *((each, 1) for each in ("ad7b1ef1", "7e9261b2", "f2279f30", "0694ada8", "8e00c089")),
-        ("c6929a22", 1),
-    ],
-)
-async def test_only_agents_with_unsigned_links_restart_together(
-    server: FakeApiServer, present: Object, tmp_path: Path, release: str, at_once: object
-) -> None:
-    unpack(release, tmp_path)
-    path = "/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"
-    server.objects[path] = one(render(chart=tmp_path / "charts/weave-net"), "DaemonSet")
-
-    server.objects[path] = first = one(await upgraded(server, tmp_path, {}), "DaemonSet")
-    second = one(await upgraded(server, tmp_path, {}), "DaemonSet")
-
-    assert first["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": at_once}
-    assert second["spec"]["updateStrategy"]["rollingUpdate"] == {"maxUnavailable": 1}
-    assert first["spec"]["template"] == second["spec"]["template"]
 
 
 FINISHED = {"name": "next", "port": 6793, "ipam": {"ranges": ["10.48.0.0/12"]}}
@@ -392,20 +358,3 @@ def pools(server, present):
 async def test_upgrade_takes_the_agent_only_off_named_nodes(server, pools, tmp_path, values, left):
     with pytest.raises(Refused, match=f"removeAgentFrom={{{left}}}") if left else nullcontext():
         assert await upgraded(server, tmp_path, values)
-
-
-@pytest.mark.parametrize(
-    ("tag", "variable"), [("old", "WEAVE_EGRESS"), ("new", "WEAVE_LIVE_SETTINGS")]
-)
-async def test_image_that_stays_from_a_former_chart_keeps_its_variables(
-    server, present, tmp_path, tag, variable
-):
-    agents = one(render({"image": {"tag": "0.2.0"}}), "DaemonSet")
-    for container in agents["spec"]["template"]["spec"]["containers"]:
-        container["image"] = "weave-net:old"
-    server.objects["/apis/apps/v1/namespaces/kube-system/daemonsets/weave-net"] = agents
-
-    found = one(await upgraded(server, tmp_path, {"image": {"tag": tag}}), "DaemonSet")
-
-    [router] = (c for c in found["spec"]["template"]["spec"]["containers"] if c["name"] == "router")
-    assert variable in [each["name"] for each in router["env"]]
