@@ -3,6 +3,7 @@
 {{- if eq (toString .Values.enabled) "false" }}
 {{- fail (printf "enabled=false: only a parent chart can leave weave-net out; give its dependency `condition: %s.enabled`." .Chart.Name) }}
 {{- end }}
+{{- include "weave-net.skipsNoRelease" . }}
 {{- include "weave-net.validateSizes" . }}
 {{- $encryption := include "weave-net.encryption" . }}
 {{- if and (ne $encryption "off") (not .Values.mesh.secret.enabled) }}
