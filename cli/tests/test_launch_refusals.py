@@ -5,7 +5,7 @@ import pytest
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import documents_pb2
 from weave_cli.console.failure import Failure
-from weave_cli.launch import refusals
+from weave_cli.launch import checks, command, refusals
 from weave_client import Node
 from weave_client.testing.answers import N2
 
@@ -90,3 +90,31 @@ def test_range_of_a_linked_peer_is_the_first_problem(node, gossip, weave):
     assert OTHER_RANGE in weave("status", "connections").out.splitlines()[0]
     with pytest.raises(Failure, match="another address range"):
         report(node)
+
+
+def test_launch_is_refused_before_any_change_while_older_services_run(node, gossip, monkeypatch):
+    gossip.version = "0.3.0"
+    monkeypatch.setattr(checks, "RUN_DIR", node.run_dir)
+    monkeypatch.setattr(checks, "installation", lambda _: None)
+    monkeypatch.setattr(checks, "no_other_owner", lambda **_: None)
+    monkeypatch.setattr(command.os, "umask", lambda _: None)
+    monkeypatch.setattr(command.lock, "take", lambda: None)
+    monkeypatch.setattr(command.units, "in_state", lambda: ["weave@gossip.service"])
+    monkeypatch.setattr(command.units, "has_systemd", lambda: False)
+
+    with pytest.raises(Failure, match=r"run 0\.3\.0.*Upgrade all hosts to 0\.4\.0 first"):
+        command.launch({}, adopts=False, in_foreground=False, is_dry_run=True, wants_open=False)
+
+
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0-dev"])
+def test_services_of_the_last_release_may_be_replaced(node, gossip, monkeypatch, version):
+    gossip.version = version
+    monkeypatch.setattr(checks, "RUN_DIR", node.run_dir)
+
+    checks.skips_no_release()
+
+
+def test_services_that_do_not_answer_may_be_replaced(tmp_path, monkeypatch):
+    monkeypatch.setattr(checks, "RUN_DIR", str(tmp_path))
+
+    checks.skips_no_release()

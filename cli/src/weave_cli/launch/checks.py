@@ -15,10 +15,12 @@ from weave_cli.console import terminal
 from weave_cli.console.failure import Failure, Unusable
 from weave_cli.launch import service, settings, units
 from weave_cli.launch.programs import listing
-from weave_client import RUN_DIR
+from weave_cli.sources.answers import ask
+from weave_client import RUN_DIR, Node
 from weave_model.footprint import VARIABLE, Footprint
 from weave_model.prefix import Prefix, overlap
 from weave_model.usable import DEFAULT_RANGE
+from weave_model.version import OLDEST_LIVE, VERSION, is_too_old
 from weave_runtime import compiled
 
 _NFTABLES = "libnftables.so.1"
@@ -77,6 +79,17 @@ def no_other_owner(*, ours_run: bool) -> None:
         raise Failure("the chart of weave-net has this node (/var/lib/weave): uninstall it first")
     if not ours_run and (found := leftovers.running(Path(RUN_DIR))):
         raise Failure(f"already running, but not by `weave launch`: {', '.join(found)}")
+
+
+def skips_no_release() -> None:
+    """The running services are not too old for a live upgrade."""
+    with Node(RUN_DIR) as node:
+        running = ask(node, "gossip", brief=("gossip",), without_peers=True).gossip
+    if running and is_too_old(running.version):
+        raise Failure(
+            f"the services run {running.version}, which is too old for a live upgrade to {VERSION}."
+            f" Upgrade all hosts to {OLDEST_LIVE} first: install it, and run its `weave launch`"
+        )
 
 
 def options(variables: Mapping[str, str]) -> None:

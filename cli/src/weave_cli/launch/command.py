@@ -38,6 +38,8 @@ def launch(
     lock.take()
     ours_run = bool(units.in_state())
     checks.no_other_owner(ours_run=ours_run)
+    if ours_run:
+        checks.skips_no_release()
     if in_foreground and ours_run:
         raise Failure("the services already run as systemd units; `weave stop` ends them")
     if not in_foreground and not units.has_systemd():
