@@ -68,3 +68,18 @@ def test_failures_of_other_services_keep_their_service() -> None:
         ("host", "failing-work"),
         ("weave", "no-answer"),
     ]
+
+
+def test_reachable_peers_of_a_release_that_is_too_old_are_named() -> None:
+    versions = ["0.3.0", "0.2.0-dev", "0.4.0-dev.20260131120000.g1a2b3c4d", "0.10.0", "", "mine"]
+    peers = [
+        PeerView(PEER, f"n{number}", False, True, 1, software_version=version)
+        for number, version in enumerate(versions)
+    ]
+    away = PeerView(PEER, "away", False, False, 1, software_version="0.3.0")
+
+    (found,) = problems.of_versions([*peers, away])
+
+    assert found.cause.endswith(": n0 (0.3.0), n1 (0.2.0-dev)")
+    assert "to 0.4.0 first" in found.remedy
+    assert list(problems.of_versions([*peers[2:], away])) == []

@@ -59,7 +59,7 @@ from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer
 from weave_runtime.rpc.coordination import Coordination
 from weave_runtime.rpc.server import Server
-from weave_runtime.store import Store, open_store, unreadable
+from weave_runtime.store import Store, StoreError, open_store, unreadable
 
 if TYPE_CHECKING:
     from prometheus_client.registry import Collector
@@ -81,16 +81,11 @@ async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the supervisor says stop. Raises DomainError if it cannot start."""
     async with contextlib.AsyncExitStack() as stack:
         nickname = config.shown_nickname
+        await _await_no_old_release(config)
         gate = await _await_free_node(config, stack)
         sockets = bind(config.host, config.port)
         stack.callback(_close_all, sockets)
-        owner = f"gossip:{config.name or nickname}"
-        store = await open_store(
-            config.store_url,
-            config.state_dir,
-            owner=owner,
-            own_format=STATE_FORMAT,
-        )
+        store = await _open_store(config)
         await stack.enter_async_context(store)
         await prepare(store, config.state_dir)
         port = sockets[0].getsockname()[1]
@@ -267,6 +262,34 @@ async def _complete(driver: Driver, views: Views, network: TcpNetwork, *, wait: 
                 await network.first_link.wait()
                 await asyncio.sleep(FIRST_DOCUMENTS_S)
     views.complete()
+
+
+async def _open_store(config: Config) -> Store:
+    return await open_store(
+        config.store_url,
+        config.state_dir,
+        owner=f"gossip:{config.name or config.shown_nickname}",
+        own_format=STATE_FORMAT,
+    )
+
+
+async def _await_no_old_release(config: Config) -> None:
+    if not (config.preflight and preflight.had_agent(config.run_dir)):
+        return
+    from weave_gossip.start.old_release import OldRelease
+    from weave_installer.obstacles import wait_out
+
+    try:
+        async with await _open_store(config) as store:
+            old = await OldRelease.find(store)
+    except StoreError:
+        # Redis may return. A damaged file must not hold the other services back.
+        if config.store_url:
+            raise
+        old = None
+    if old:
+        await wait_out(config, old.obstacle)
+    preflight.end_hold(config.run_dir)
 
 
 async def _await_free_node(config: Config, stack: contextlib.AsyncExitStack) -> Preflight | None:

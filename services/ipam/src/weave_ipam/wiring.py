@@ -9,6 +9,7 @@ from weave_ipam.config import Config
 from weave_ipam.service.metrics import collector
 from weave_ipam.service.servicer import IpamService
 from weave_ipam.start.node import Node
+from weave_runtime.lifecycle import preflight
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer
@@ -17,6 +18,7 @@ from weave_runtime.rpc.server import Server
 
 async def run(config: Config, supervisor: Supervisor) -> None:
     """Serves until the process must stop."""
+    await preflight.wait(config, "ipam")
     async with AsyncExitStack() as stack:
         node = Node(config, supervisor)
         stack.push_async_callback(node.close)

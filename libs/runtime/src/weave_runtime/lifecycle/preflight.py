@@ -1,8 +1,8 @@
 """Holds the services of a node back until gossip has found that they can take the node over.
 
 A service that waits here has changed nothing on the host. gossip decides, because it knows the
-cluster and the range of pods (weave_installer.preflight). A node with pods of ours never
-waits.
+cluster and the range of pods (weave_installer.preflight). A node with pods of ours waits
+only if its last agent may have been too old for a live upgrade.
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ from weave_runtime.problems import problem_file
 
 # Below the run directory, an empty file. Each new agent removes it first (images/make-folders).
 MARK = "gossip/preflight-passed"
+# An empty file, too. A new agent creates it if the last one has left no MARK, as those before 0.4.0
+# do. gossip removes it unless that agent was too old (weave_gossip.start.old_release).
+HOLD = "gossip/preflight-hold"
 # The kind of the problem that names another network.
 OTHER_NETWORK = "other-network"
 _WAITS = "waiting for gossip to find this node free for weave-net"
@@ -35,7 +38,17 @@ log = logging.getLogger(__name__)
 
 def has_passed(run_dir: Path) -> bool:
     """Whether the services may change this node."""
-    return (run_dir / MARK).exists() or _has_own_pods()
+    return not (run_dir / HOLD).exists() and had_agent(run_dir)
+
+
+def had_agent(run_dir: Path) -> bool:
+    """Whether an agent has run on this node since its boot, as far as a trace shows."""
+    return (run_dir / HOLD).exists() or (run_dir / MARK).exists() or _has_own_pods()
+
+
+def end_hold(run_dir: Path) -> None:
+    """Records that this start skips no release. Idempotent. Raises OSError."""
+    (run_dir / HOLD).unlink(missing_ok=True)
 
 
 def owns_node(run_dir: Path) -> bool | None:
@@ -64,7 +77,13 @@ async def staying_up(config: CommonOptions, reason: Callable[[], str]) -> AsyncI
 
 async def wait(config: CommonOptions, service: str, meanwhile: Callable[[], object] = str) -> None:
     """Returns when the service may start. It calls `meanwhile` about once a second."""
-    if not config.preflight or has_passed(config.run_dir):
+
+    def must_wait() -> bool:
+        # ipam has no preflight, but it must not change the store of an old release.
+        is_held = (config.run_dir / HOLD).exists()
+        return is_held or (config.preflight and not has_passed(config.run_dir))
+
+    if not must_wait():
         return
     log.info(_WAITS)
     remedy = "If that lasts, solve the problem that gossip reports"
@@ -72,7 +91,7 @@ async def wait(config: CommonOptions, service: str, meanwhile: Callable[[], obje
     problem_file.write(config.socket_path.parent, [waits])
     async with staying_up(config, lambda: _WAITS):
         looks = 0
-        while not has_passed(config.run_dir):
+        while must_wait():
             if not looks % 10:
                 meanwhile()
             looks += 1

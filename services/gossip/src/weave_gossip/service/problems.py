@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from weave_gossip.core.status import Connection, ConnectionState, PeerView, QuarantinedDocument
 from weave_model.peer import PeerName
 from weave_model.problem import Problem, Severity
+from weave_model.version import OLDEST_LIVE, is_too_old
 from weave_runtime.metrics.gathering import NO_ANSWER
 from weave_runtime.problems.problem_list import failing, read_log, some
 
@@ -76,6 +77,23 @@ def of_links(
             f"the mesh does not reach {some(away)}",
             f"Start their agents, or open TCP {port} to them; `weave status connections` has the "
             "errors. Remove a node that is gone permanently",
+        )
+
+
+def of_versions(peers: Iterable[PeerView]) -> Iterator[Problem]:
+    """Names the reachable peers whose release this one cannot work with."""
+    old = sorted(
+        f"{peer.nickname or peer.name} ({peer.software_version})"
+        for peer in peers
+        if peer.reachable and is_too_old(peer.software_version)
+    )
+    if old:
+        yield Problem(
+            SERVICE,
+            "old-peers",
+            Severity.WARNING,
+            f"peers run a release that is too old for this node: {some(old)}",
+            f"Upgrade them to {OLDEST_LIVE} first. Until then, traffic with them may fail",
         )
 
 

@@ -212,6 +212,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             *problems.of_node(answer.collision, answer.shared_address, self._driver.store_error),
             *problems.of_documents(quarantined, known),
             *problems.of_links(connections, known.values(), self._unreached_nodes(), settings.port),
+            *problems.of_versions(known.values()),
             *problem_list.failing(problems.SERVICE, answer.failing_work),
             *problem_list.set_aside(problems.SERVICE, answer.unreadable_records),
             *problems.of_others(of_others),

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from weave_gossip.codec.frames import decode_document, encode_document
-from weave_gossip.core.documents import LAST_LIFE, TOPIC_LINKS, Document, DocumentId
+from weave_gossip.core.documents import LAST_LIFE, TOPIC_LINKS, TOPIC_PEERS, Document, DocumentId
 from weave_gossip.state import format1
 from weave_gossip.state.machine import Machine
 from weave_model.errors import StartError
@@ -41,6 +41,9 @@ _KEY = "key"
 _MACHINE = "machine"
 _OWN = "own/"
 _SEEN = "seen/"
+# The keys begin with these if the document has the facts of a peer.
+OWN_FACTS = f"{_OWN}{TOPIC_PEERS}\0"
+SEEN_FACTS = f"{_SEEN}{TOPIC_PEERS}\0"
 _INCARNATION_BYTES = 8
 _KEY_BYTES = 32
 _SIZES = {_KEY: _KEY_BYTES, _INCARNATION: _INCARNATION_BYTES}
