@@ -146,7 +146,7 @@ async def test_next_protocol_accepts_a_recorded_peer_of_this_one(
 ) -> None:
     """Sends all recorded frames to the peer that they are for."""
     later = partial(Greeting, min_protocol=1, max_protocol=2)
-    monkeypatch.setattr("weave_gossip.wiring.Greeting", later)
+    monkeypatch.setattr("weave_gossip.start.parts.Greeting", later)
     [node] = nodes(1)
     await node.start(cluster_id="blue", name=values.TWO)
     first = mesh_pb2.Greeting.FromString(RECORDED["greeting"])

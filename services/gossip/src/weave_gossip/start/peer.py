@@ -6,6 +6,9 @@ import asyncio
 import logging
 import os
 import random
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from weave_gossip.codec.facts import FactsCodec
 from weave_gossip.codec.greeting import MAX_PROTOCOL, MIN_PROTOCOL
@@ -13,17 +16,80 @@ from weave_gossip.config import Config
 from weave_gossip.core.facts import TCP_PATH_TLS, PeerFacts
 from weave_gossip.core.mesh import Mesh
 from weave_gossip.core.options import StartState
+from weave_gossip.network.link.credentials import Credentials, make_credentials
+from weave_gossip.network.link.tls import TlsContexts, make_contexts
 from weave_gossip.service.settings import Settings
 from weave_gossip.start import ignored
+from weave_gossip.state.kernel_identity import name_in_kernel
 from weave_gossip.state.machine import Machine, this_machine
 from weave_gossip.state.signing import Ed25519Signer
-from weave_gossip.state.stored import Loaded
+from weave_gossip.state.stored import Loaded, load_state, targets_entry
 from weave_model.target import Target, parse_target
+from weave_model.version import VERSION
 from weave_runtime.rpc.replication import NPC_AWAY
+from weave_runtime.store import Store
+
+if TYPE_CHECKING:
+    from weave_gossip.kubernetes.cluster import Cluster
 
 log = logging.getLogger(__name__)
 
 INSTANCE_BYTES = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """Who this peer is in this run. `credentials` and `contexts` have one entry for each secret."""
+
+    loaded: Loaded
+    settings: Settings
+    credentials: list[Credentials]
+    contexts: dict[bytes, TlsContexts]
+
+
+async def load(
+    config: Config, store: Store, cluster: Cluster | None, *, is_settled: bool
+) -> Loaded:
+    """Reads the name, the key and the documents. With `is_settled`, the kernel has no say."""
+    return await load_state(
+        store,
+        config.name,
+        None if is_settled else name_in_kernel(),
+        machine_of_state(config),
+        cluster.nodes() if cluster else {},
+        now_s=int(time.time()),
+    )
+
+
+async def make_identity(config: Config, loaded: Loaded, port: int) -> Identity:
+    """Derives the certificates from the secrets, and logs who this peer is."""
+    settings = Settings(
+        name=loaded.name,
+        nickname=config.shown_nickname,
+        port=port,
+        version=VERSION,
+        is_encrypted=config.is_protected,
+        discovery=not config.no_discovery,
+    )
+    credentials = [
+        await asyncio.to_thread(make_credentials, secret, config.cluster_id, str(loaded.name))
+        for secret in config.password_set
+    ]
+    contexts = {each.key_id: make_contexts(each) for each in credentials}
+    log_start(config, settings, loaded)
+    if config.secret_warning:
+        log.warning("%s", config.secret_warning)
+    return Identity(loaded, settings, credentials, contexts)
+
+
+async def settle_targets(config: Config, loaded: Loaded, store: Store) -> list[Target]:
+    """Returns the addresses to dial, and stores them for a later start with `--resume`."""
+    targets = choose_targets(config, loaded)
+    if (kept := tuple(map(str, targets))) != loaded.targets:
+        await store.commit(dict([targets_entry(kept)]))
+    if not (config.no_discovery or config.kube_node):
+        targets += [each for each in loaded.former_peers if each not in targets]
+    return targets
 
 
 def machine_of_state(config: Config) -> Machine | None:
