@@ -87,7 +87,8 @@ CNI_SHIM = Service(
     "cni",
     0,
     CNI_ID,
-    (IPAM_ID, ROUTER_ID, NPC_ID),
+    # The marks of the preflight are in the folder of gossip.
+    (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID),
     ("net_admin",),
 )
 
