@@ -47,7 +47,7 @@ def test_only_a_node_behind_nat_copies_its_answers(is_behind_nat: bool) -> None:
     ("datagram", "expected"),
     [
         (packet(b"mine"), True),
-        (packet(b"mine", kind=6), True),
+        (packet(b"mine", kind=6), False),
         (packet(b"else"), False),
         (begin(b"mine"), False),
         (b"", False),

@@ -40,7 +40,7 @@ class Greeting:
     datagram_peer: PeerName | None = None
     # TLS follows the verdict about this path. A path without it is refused.
     datagram_tls: bool = False
-    # The version of the build. Empty: an earlier release.
+    # The version of the build. Empty: a release before 0.2.0.
     software_version: str = ""
 
 

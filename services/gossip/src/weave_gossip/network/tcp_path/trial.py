@@ -20,8 +20,7 @@ PAUSE_S = 60.0
 _BEGIN, _ANSWER, _TYPE = b"\1\0\0\0", b"\2\0\0\0", slice(0, 4)
 HANDSHAKE_BYTES = {_BEGIN: 148, _ANSWER: 92}
 _INDEX, _REPEATED_IN_ANSWER = slice(4, 8), slice(8, 12)
-# Packets have this type, or a higher one from the sleeve of an earlier release.
-_PACKET = 4
+_PACKET = b"\4\0\0\0"
 
 
 class Trial:
@@ -47,7 +46,7 @@ class Trial:
         if _is(_BEGIN, self._copy):
             is_reply, repeated = _is(_ANSWER, datagram), datagram[_REPEATED_IN_ANSWER]
         else:
-            is_reply, repeated = datagram[:1] >= bytes([_PACKET]), datagram[_INDEX]
+            is_reply, repeated = datagram[_TYPE] == _PACKET, datagram[_INDEX]
         if not (self._copy and is_reply and repeated == self._copy[_INDEX]):
             return False
         # Repeated replies say nothing new.
