@@ -76,7 +76,9 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
         silent = set(agents.nodes) - {each.node for each in tried.records}
         missing = {node: tried.missing.get(node, "it sent no record") for node in sorted(silent)}
         text = "\n".join(tried.paragraphs)
-        return breaking.show(text, documents, tried.records, options.limit, missing, _born(agents))
+        return breaking.show(
+            text, documents, tried.records, options.limit, missing, _node_created_at(agents)
+        )
     for paragraph in tried.paragraphs:
         say(f"{paragraph}\n")
     if tried.paragraphs:
@@ -92,7 +94,7 @@ def ask_record(
     asked = ["flows", f"--output={listing.RAW}", f"--namespace={namespace}"]
     asked.append(f"--since={since.days}d{since.seconds}s")
     _, missing = ask_all(agents, asked, lambda _, out: records.append(_decoded(out, Record)))
-    joined = join(records, namespace, missing, _born(agents))
+    joined = join(records, namespace, missing, _node_created_at(agents))
     if not records:
         raise Unusable("; ".join(joined.remarks))
     return joined, missing
@@ -123,11 +125,11 @@ def try_on_all(
 
     asked = ["policy", "dry-run", "-", *added, f"--output={listing.RAW}"]
     status, missing = ask_all(agents, asked, take, documents)
-    joined = join(records, born=_born(agents))
+    joined = join(records, node_created_at=_node_created_at(agents))
     return Tried(status, missing, list(paragraphs), joined, records)
 
 
-def _born(agents: Agents) -> dict[str, dt.datetime]:
+def _node_created_at(agents: Agents) -> dict[str, dt.datetime]:
     times = {n: e["metadata"].get("creationTimestamp") for n, e in agents.node_objects.items()}
     return {node: dt.datetime.fromisoformat(text) for node, text in times.items() if text}
 
