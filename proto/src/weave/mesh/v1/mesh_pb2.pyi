@@ -133,14 +133,14 @@ class Greeting(_message.Message):
     """
     datagram_peer: _builtins.bytes
     """The name of the peer that asks for this path. If the connection comes from none of its
-    addresses, it must prove the name (PathProof). Earlier releases send none.
+    addresses, it must prove the name (PathProof).
     """
     datagram_tls: _builtins.bool
     """TLS 1.3 follows the last Verdict, with the certificates of the common secret. The datagrams are
     inside it. It must be set if both peers have the feature "tcp-path-tls".
     """
     software_version: _builtins.str
-    """The version of the sender's build, to name it in a refusal. Earlier releases send none."""
+    """The version of the sender's build, to name it in a refusal."""
     @_builtins.property
     def key_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """One for each secret that this peer accepts: the current one, then the previous one while the
@@ -217,7 +217,7 @@ class Hello(_message.Message):
     """
     cluster_uid: _builtins.str
     """The UID of the namespace kube-system: in the sender's Kubernetes cluster, or for a plain host in
-    that of its peers. Two different UIDs get no link. Empty matches any: earlier releases send none.
+    that of its peers. Two different UIDs get no link. Empty matches any: a plain host sends none.
     """
     @_builtins.property
     def features(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
