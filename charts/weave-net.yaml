@@ -287,6 +287,8 @@ spec:
       hostNetwork: true
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 1
+      # A kubelet under pressure admits this pod, and an agent can still take its port.
+      priorityClassName: system-cluster-critical
       nodeSelector:
         kubernetes.io/os: linux
         weave-net.io/no-node: "true"

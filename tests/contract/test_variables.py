@@ -35,17 +35,16 @@ def test_a_service_names_unknown_variables_without_their_values():
 
 
 @pytest.mark.parametrize("name", ["password", "password-previous"])
-@pytest.mark.parametrize("secret", ["a long secret of many words", ""])
-def test_secret_with_a_byte_order_mark_is_refused(tmp_path, name, secret):
-    (tmp_path / "secret").write_bytes(secret.encode("utf-8-sig"))
+def test_secret_with_only_a_byte_order_mark_is_refused(tmp_path, name):
+    (tmp_path / "secret").write_bytes("".encode("utf-8-sig"))
 
-    with pytest.raises(ConfigError, match="byte order mark") as caught:
+    with pytest.raises(ConfigError, match="blank"):
         load(Config, [f"--{name}-file={tmp_path}/secret"], {})
 
-    assert "many words" not in str(caught.value)
 
-
-@pytest.mark.parametrize(("form", "cause"), [("{} \n", "white space"), ("{}\r\n", None)])
+@pytest.mark.parametrize(
+    ("form", "cause"), [("\ufeff{}", "byte order mark"), ("{} \n", "white space"), ("{}\r\n", None)]
+)
 def test_invisible_characters_of_a_secret_get_a_warning(tmp_path, form, cause):
     secret = "a long secret of many words"
     (tmp_path / "secret").write_bytes(form.format(secret).encode())

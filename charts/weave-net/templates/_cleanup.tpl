@@ -29,6 +29,10 @@ spec:
       hostNetwork: true
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 1
+      {{- if eq (toString .Values.priorityClassName) "system-node-critical" }}
+      # A kubelet under pressure admits this pod, and an agent can still take its port.
+      priorityClassName: system-cluster-critical
+      {{- end }}
       {{- with include "weave-net.pullSecrets" . }}
       {{- . | trim | nindent 6 }}
       {{- end }}

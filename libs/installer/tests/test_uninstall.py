@@ -7,6 +7,7 @@ import pytest
 from weave_installer.jobs import removal, uninstall
 from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.migration import ANNOTATION, LABEL
+from weave_kubernetes.survey import SERVED_MESSAGE, WORKS
 from weave_kubernetes.taints import MARK, NOT_READY
 from weave_model.errors import DomainError
 from weave_runtime.testing.waiting import eventually
@@ -145,3 +146,28 @@ async def test_agents_that_come_back_keep_their_coordination(server):
         await job
     assert SHARED in server.objects
     assert not is_awake(server)
+
+
+async def test_served_node_without_a_cleaning_pod_is_named(server):
+    report = {"reason": WORKS, "message": SERVED_MESSAGE, "lastTransitionTime": "2027"}
+    for name in ("n1", "n2"):
+        status = {"conditions": [report | {"type": "NetworkUnavailable"}]}
+        await server.put(f"/api/v1/nodes/{name}", {"metadata": {"name": name}, "status": status})
+    await put_cleaners(server, OF_HELM, 1)
+    await put_cleaner(server, OF_HELM, "n1")
+
+    status, told = await run(server, "finish")
+
+    assert (status, "n1: " in told, "n2: the values tolerations" in told) == (1, False, True)
+
+
+async def test_job_spares_weave_net_under_the_name_of_our_agents(server):
+    pod = {"containers": [{"image": "weaveworks/weave-kube:2.8.1"}]}
+    await put_all(server, RELEASE)
+    await server.put(AGENTS, {"spec": {"template": {"spec": pod}}})
+    await put_cleaners(server, IDLE, 0)
+
+    with pytest.raises(DomainError, match="runs Weave Net"):
+        await run(server, "all")
+
+    assert set(server.objects) == {*RELEASE, IDLE}

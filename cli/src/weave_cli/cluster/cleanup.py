@@ -104,6 +104,7 @@ def daemon_set(namespace: str, options: argparse.Namespace) -> Object:
         "hostNetwork": True,
         "automountServiceAccountToken": False,
         "terminationGracePeriodSeconds": 1,
+        "priorityClassName": "system-cluster-critical",
         "imagePullSecrets": [{"name": each} for each in options.pull_secret],
         "nodeSelector": {"kubernetes.io/os": "linux"},
         "tolerations": [{"operator": "Exists"}],

@@ -34,7 +34,7 @@ def unclean(daemonset: Object, pods: Iterable[Object]) -> dict[str, str] | None:
     is_current = status.get("observedGeneration", 0) >= daemonset["metadata"].get("generation", 1)
     if not is_current or len(own) < status["desiredNumberScheduled"]:
         return None
-    return {_node(pod): _why_not_ready(pod) for pod in own if not is_clean(pod)}
+    return {node_of(pod): _why_not_ready(pod) for pod in own if not is_clean(pod)}
 
 
 def patches(node: Object) -> Iterator[Patch]:
@@ -64,8 +64,8 @@ def is_clean(pod: Object) -> bool:
     return set(ends) == {0}
 
 
-def _node(pod: Object) -> str:
-    """A pod of a DaemonSet names its node in an affinity until it is scheduled."""
+def node_of(pod: Object) -> str:
+    """Returns the node of a DaemonSet's pod, which is in an affinity until it is scheduled."""
     if name := pod["spec"].get("nodeName"):
         return str(name)
     wanted = pod["spec"]["affinity"]["nodeAffinity"]

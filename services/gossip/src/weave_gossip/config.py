@@ -60,11 +60,8 @@ def _parse_label(text: str) -> str:
 
 def _parse_accepted_secret(text: str) -> str:
     # The previous secret may be weak: otherwise it could not be replaced without an outage.
-    if not text.strip():
+    if not any(each.isprintable() and not each.isspace() for each in text):
         raise ValueError("expected a secret, not a blank text")
-    # To remove the mark would change the keys of a mesh that runs with it.
-    if text.startswith("\ufeff"):
-        raise ValueError("it begins with a byte order mark; save it without one on all peers")
     return text
 
 

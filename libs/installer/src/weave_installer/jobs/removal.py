@@ -8,13 +8,15 @@ from http import HTTPStatus
 
 from weave_kubernetes import cleanup
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.migration import old_network
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import NODES
+from weave_kubernetes.survey import NODES, served_since
 
 # The wait ends after this time without progress. An agent may take 30 s to end.
 PATIENCE_S = 90.0
 # No Node has this label, so a DaemonSet that selects it is idle (templates/_cleanup.tpl).
 NO_NODE = "weave-net.io/no-node"
+_ALL_NODES = "all nodes"
 _OWN_PODS_S = 20.0
 _POLL_S = 0.5
 _ATTEMPTS = 5
@@ -42,6 +44,10 @@ class Removal:
     async def has_agents(self) -> bool:
         """Returns whether the DaemonSet of the agents exists."""
         return await self._exists(self._agents)
+
+    async def old_network(self) -> str | None:
+        """Names the other network whose DaemonSet has the name of our agents."""
+        return old_network(await self._request_if_there("GET", self._agents) or {})
 
     async def has_cleaners(self) -> bool:
         """Returns whether the DaemonSet that cleans the nodes exists."""
@@ -79,8 +85,9 @@ class Removal:
 
     async def wait_for_nodes(self) -> dict[str, str]:
         """Returns the reason for each node that is not clean in the end."""
-        left, pauses = {"all nodes": "Kubernetes has not created the pods"}, Pauses(_POLL_S, 2.0)
+        left, pauses = {_ALL_NODES: "Kubernetes has not created the pods"}, Pauses(_POLL_S, 2.0)
         now, best = asyncio.get_running_loop().time, 0
+        pods: list[Object] = []
         with suppress(TimeoutError):
             async with asyncio.timeout(PATIENCE_S) as patience:
                 while left:
@@ -94,7 +101,12 @@ class Removal:
                         if (clean := sum(map(cleanup.is_clean, pods))) > best:
                             best = clean
                             patience.reschedule(now() + PATIENCE_S)
-        return left
+        if _ALL_NODES in left:
+            return left
+        # A DaemonSet does not count a node that has got a taint since its agent started.
+        served, _ = await self._api.list_as(NODES, _name_if_served)
+        missed = set(filter(None, served)).difference(map(cleanup.node_of, pods))
+        return left | dict.fromkeys(missed, "the values tolerations and nodeSelector leave it out")
 
     async def clean_cluster(self) -> None:
         """Deletes Coordination, and removes our marks from all Nodes."""
@@ -138,3 +150,7 @@ class Removal:
 
 def _name_if_marked(node: Object) -> str:
     return str(node["metadata"]["name"]) if any(cleanup.patches(node)) else ""
+
+
+def _name_if_served(node: Object) -> str:
+    return str(node["metadata"]["name"]) if served_since(node) else ""

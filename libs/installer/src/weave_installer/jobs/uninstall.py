@@ -66,6 +66,8 @@ async def run_all(api: ApiClient, namespace: str, name: str) -> tuple[int, str]:
             f"nothing is removed, because the DaemonSet {name}-uninstall does not exist. Use `helm "
             "uninstall`, or weave-net-uninstall.yaml of the running version"
         )
+    if other := await removal.old_network():
+        raise Conflict(f"nothing is removed, because the DaemonSet {name} runs {other}")
     await removal.end_own_pods()
     await removal.end_agents()
     try:

@@ -112,12 +112,13 @@ def _with_warnings(config: C, environ: Mapping[str, str]) -> C:
     if not hasattr(config, "notes"):
         return config
     texts = list(variables.warnings(environ))
-    # To remove the white space would change existing keys.
+    # To remove these characters would change existing keys.
     texts += [
-        f"option {item.label}: it has white space at an end, which is part of the secret:"
-        " all peers need the same"
+        f"option {item.label}: it has white space at an end, or an invisible character such as a"
+        " byte order mark, which is part of the secret: all peers need the same"
         for item in _options(type(config))
-        if item.spec.secret and (secret := getattr(config, item.name)) and secret != secret.strip()
+        if item.spec.secret and (secret := getattr(config, item.name))
+        if secret != secret.strip() or not secret.isprintable()
     ]
     loaded: Any = config
     return typing.cast(C, dataclasses.replace(loaded, notes=tuple(texts)))
