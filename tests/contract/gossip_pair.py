@@ -13,10 +13,10 @@ from pathlib import Path
 from tests.ports import reserved_port
 from weave.gossip.v1 import gossip_pb2, gossip_pb2_grpc
 from weave_gossip.config import Config
+from weave_gossip.testing.mesh import Coordinated, Mesh
+from weave_gossip.testing.service import FakeGossip
 from weave_gossip.wiring import run
 from weave_ipam.mesh.gossip_client import GossipClient
-from weave_ipam.testing.gossip import FakeGossip
-from weave_ipam.testing.mesh import Coordinated, Mesh
 from weave_model.peer import PeerName
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.rpc.client import connect

@@ -16,12 +16,12 @@ import pytest
 
 from services.npc.tests.drivers import running
 from tests.contract.gossip_pair import publish, side
-from tests.contract.test_pods_in_the_mesh import WEB, Ring
+from tests.contract.test_pods_in_the_mesh import WEB, ring
 from weave.gossip.v1 import gossip_pb2
-from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.npc.v1 import documents_pb2
-from weave_ipam.testing.gossip import FakeGossip
-from weave_ipam.testing.mesh import Coordinated, Mesh
+from weave_gossip.testing.mesh import Coordinated, Mesh
+from weave_gossip.testing.service import FakeGossip
+from weave_ipam.testing.service import FakeIpam
 from weave_kubernetes.annotations import PUBLISHER
 from weave_kubernetes.testing.fixtures import server
 from weave_model.attachment import AttachmentKey
@@ -40,7 +40,6 @@ from weave_npc.pods import (
 from weave_npc.service import turned_off
 from weave_npc.service.cluster import NAMESPACES, NODES
 from weave_runtime.rpc.replication import NPC_AWAY
-from weave_runtime.rpc.server import Server
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]
@@ -60,11 +59,6 @@ async def document(scene, *pods, **changes):
     for name, value in changes.items():
         setattr(message, name, value)
     return zlib.compress(message.SerializeToString())
-
-
-class Ipam(Ring):
-    async def List(self, _request, _context):  # noqa: N802 - the name of the RPC
-        return ipam_pb2.ListResponse()
 
 
 class Scene:
@@ -131,9 +125,7 @@ async def scene(server, monkeypatch):
             path = folder / name / "api.sock"
             await owner.enter_async_context(FakeGossip(path, mesh.add(peer), coordinated))
         (folder / "ipam").mkdir()
-        ipam = Server(folder / "ipam/api.sock", ready=str)
-        ipam.add(ipam_pb2_grpc.add_IpamServicer_to_server, Ipam(ONE, TWO))
-        await stack.enter_async_context(ipam)
+        await stack.enter_async_context(FakeIpam(ring(ONE, TWO)).server(folder / "ipam/api.sock"))
         made = Scene(server, await side(stack, path), folder)
         made.mesh, made.stop_gossip = mesh, own_gossip.aclose
         await made.put_node("n1")

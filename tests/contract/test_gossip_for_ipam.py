@@ -1,5 +1,4 @@
-"""The functions of gossip that ipam needs. The fake in ipam's tests and the real
-service pass the same tests.
+"""The functions of gossip that ipam needs. The fake and the real service pass the same tests.
 
 The fake has no TCP, discovery or time.
 """

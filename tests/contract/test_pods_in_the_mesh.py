@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable
-from typing import Any
 
 import pytest
 
@@ -15,8 +14,10 @@ from tests.contract.gossip_pair import Pair, fake_pair, publish, real_pair
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
 from weave.types.v1 import types_pb2
+from weave_ipam.testing.service import UNIVERSE, FakeIpam
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
+from weave_model.ring import OwnedBlock, RingView
 from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.pods.mesh import Mesh
@@ -35,24 +36,8 @@ async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
         yield made
 
 
-class Ring(ipam_pb2_grpc.IpamServicer):
-    """A fake of ipam with one ring."""
-
-    def __init__(self, low: PeerName, high: PeerName) -> None:
-        self._owners = {LOW: low, HIGH: high}
-
-    async def WatchRing(  # noqa: N802
-        self, _request: ipam_pb2.WatchRingRequest, _context: Any
-    ) -> AsyncIterator[ipam_pb2.WatchRingResponse]:
-        blocks = [
-            ipam_pb2.OwnedBlock(prefix=str(prefix), owner=str(owner))
-            for prefix, owner in self._owners.items()
-        ]
-        ring = ipam_pb2.RingView(family=4, universe="10.32.0.0/12", blocks=blocks)
-        yield ipam_pb2.WatchRingResponse(snapshot_start=types_pb2.SnapshotStart())
-        yield ipam_pb2.WatchRingResponse(ring=ring)
-        yield ipam_pb2.WatchRingResponse(synced=types_pb2.Synced())
-        await asyncio.Event().wait()
+def ring(low: PeerName, high: PeerName) -> RingView:
+    return RingView(UNIVERSE, (OwnedBlock(LOW, low), OwnedBlock(HIGH, high)))
 
 
 class Reader:
@@ -73,8 +58,8 @@ class Reader:
 @contextlib.asynccontextmanager
 async def reading(pair: Pair) -> AsyncIterator[Reader]:
     scene, changed = Scene(PodSource.MESH), asyncio.Event()
-    ring = Ring(pair.one.name, pair.other.name)  # type: ignore[abstract]
-    async with serving(ipam_pb2_grpc.add_IpamServicer_to_server, ring) as channel:
+    fake = FakeIpam(ring(pair.one.name, pair.other.name))
+    async with serving(ipam_pb2_grpc.add_IpamServicer_to_server, fake) as channel:
         ipam = ipam_pb2_grpc.IpamStub(channel)
         remote = Mesh(pair.one.stub, ipam, scene.directory, changed.set)
         task = asyncio.create_task(remote.follow())

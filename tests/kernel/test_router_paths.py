@@ -39,8 +39,9 @@ async def test_router_publishes_a_peer_that_does_not_answer(
 ) -> None:
     facts.sees_peers = True
     async with running(node, root, facts) as (_, stub):
-        await until(lambda: ("paths", "") in facts.published)
-        document = documents_pb2.Paths.FromString(facts.published["paths", ""])
+        published = facts.gossip.documents("paths").items
+        await until(lambda: (SELF, "") in published)
+        document = documents_pb2.Paths.FromString(published[SELF, ""].payload)
 
         assert [(e.peer, e.mtu) for e in document.exceptions] == [(OTHER, 0)]
         status = await stub.GetStatus(pb.GetStatusRequest())
@@ -67,9 +68,9 @@ async def test_router_quarantines_unreadable_documents(
         overlay_addresses=[b"123"]
     ).SerializeToString()
     async with running(node, root, facts):
-        await until(lambda: len(facts.quarantined) >= 2)
+        await until(lambda: len(facts.gossip.quarantined) >= 2)
 
-    assert {text.split(":")[0].split()[0] for text in facts.quarantined} == {"paths", "endpoints"}
+    assert {topic for topic, _, _ in facts.gossip.quarantined} == {"paths", "endpoints"}
 
 
 @pytest.mark.slow

@@ -80,8 +80,8 @@ async def test_port_opens_although_the_router_learns_of_its_policies_first(world
 async def test_port_has_the_requested_values_and_the_generation(world: World) -> None:
     await world.start(mtu=1400, mac=b"\x02\0\0\0\0\1")
 
-    port = world.router.ports[KEY].port
-    assert (port.netns, port.mtu, port.mac) == ("/run/netns/c1", 1400, b"\x02\0\0\0\0\1")
+    port = world.router.ports[KEY].attachment
+    assert (port.netns_path, port.mtu, port.mac) == ("/run/netns/c1", 1400, "02:00:00:00:00:01")
     assert port.generation == world.ipam.held[KEY].generation
 
 
@@ -98,8 +98,8 @@ async def test_attach_activates_a_port_that_prepare_left_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = World(has_npc=False)
-    prepare = world.router.prepare
-    monkeypatch.setattr(world.router, "prepare", lambda port, **_: prepare(port))
+    prepare = world.router_client.prepare
+    monkeypatch.setattr(world.router_client, "prepare", lambda port, **_: prepare(port))
 
     await world.start()
 
@@ -192,7 +192,7 @@ async def test_detach_keeps_another_attachment_with_the_same_address(world: Worl
     await world.start()
     await world.detach()
     other = AttachmentKey("weave", ContainerId("c2"), "eth0")
-    same = OwnAddresses(world.ipam, requested=[Prefix.parse("10.32.0.1")])
+    same = OwnAddresses(world.ipam_client, requested=[Prefix.parse("10.32.0.1")])
     await world.start(other, source=same)
 
     await world.detach()

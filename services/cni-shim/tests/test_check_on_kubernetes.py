@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from weave.router.v1.router_pb2 import CheckResponse
 from weave_cni_shim.requests import kubelet
 from weave_cni_shim.testing.exec_socket import KEY, host, node, run, server
 from weave_cni_shim.testing.host import Host, Outcome
@@ -44,14 +45,15 @@ async def test_check_succeeds_when_a_service_does_not_answer(
 
 @pytest.mark.usefixtures("server")
 @pytest.mark.parametrize(
-    ("away", "details"), [(IPAM, "mtu: 1500"), (ROUTER, "no address is recorded")]
+    ("away", "details"),
+    [(IPAM, "mtu: expected 1450, found none"), (ROUTER, "no address is recorded")],
 )
 async def test_check_fails_when_the_other_service_finds_a_difference(
     host: Host, node: Node, away: str, details: str
 ) -> None:
     added = await run(host, "ADD")
     node.ipam.held.clear()
-    node.router.ports[KEY].differences = ["mtu: 1500"]
+    node.router.ports[KEY].differences = [CheckResponse.Difference(kind="mtu", expected="1450")]
     node.stage.errors[away] = NotReady("no answer")
 
     failure = (await run(host, "CHECK", prevResult=added.body)).body

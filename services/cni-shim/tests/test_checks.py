@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from weave_cni_shim.core.port import Allocated
+from weave.router.v1.router_pb2 import CheckResponse
 from weave_cni_shim.testing.calls import KEY, Response, add, run
 from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node
+from weave_ipam.testing.service import Held
 from weave_model.errors import NotReady
 
 __all__ = ["node"]
@@ -25,12 +26,17 @@ async def test_s32_check_fails_without_the_result_of_add(node: Node) -> None:
 
 async def test_s33_check_lists_all_differences(node: Node) -> None:
     result = await add(node)
-    node.router.ports[KEY].differences = ["mtu: expected 1450, found 1500", "route: ..."]
+    node.router.ports[KEY].differences = [
+        CheckResponse.Difference(kind="mtu", expected="1450", found="1500"),
+        CheckResponse.Difference(kind="route", expected="x"),
+    ]
 
     response = await run(node, "CHECK", prevResult=result)
 
     assert response.code == 102
-    assert response.body["details"] == "mtu: expected 1450, found 1500; route: ..."
+    assert (
+        response.body["details"] == "mtu: expected 1450, found 1500; route: expected x, found none"
+    )
 
 
 async def test_s33_check_fails_when_the_interface_is_unknown(node: Node) -> None:
@@ -67,9 +73,7 @@ async def test_s38_check_finds_a_lost_address_record(node: Node) -> None:
 
 async def test_s38_check_finds_another_recorded_address(node: Node) -> None:
     result = await add(node)
-    held = node.ipam.held[KEY]
-    other = type(held.addresses[0])(held.addresses[0].family, held.addresses[0].address + 1, 12)
-    node.ipam.held[KEY] = Allocated((other,), held.generation)
+    node.ipam.held[KEY] = Held(("10.32.0.2/12",), node.ipam.held[KEY].generation)
 
     response = await run(node, "CHECK", prevResult=result)
 

@@ -28,7 +28,7 @@ def node(tmp_path: Path) -> Node:
 
 
 async def attach(node: Node, wanted: AttachmentKey) -> None:
-    own = OwnAddresses(node.ipam)
+    own = OwnAddresses(node.ipam_client)
     await node.attacher.attach(AttachRequest(wanted, "/n", removal(wanted, "/n"), own))
 
 
@@ -84,7 +84,9 @@ async def test_collector_ignores_attachments_with_a_running_detach(node: Node) -
     kill(node, key("c1"))
     await node.collector.collect_dead()
     arrived = node.stage.hold("router.detach:before")
-    deleting = asyncio.create_task(node.attacher.detach(key("c1"), "", OwnAddresses(node.ipam)))
+    deleting = asyncio.create_task(
+        node.attacher.detach(key("c1"), "", OwnAddresses(node.ipam_client))
+    )
     await arrived.wait()
     node.stage.calls.clear()
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from weave.types.v1.types_pb2 import Route
 from weave_cni_shim.addresses import source as addresses
 from weave_cni_shim.testing import calls
 from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node
 from weave_cni_shim.testing.other_plugin import KEY, RESULT, Plugin, body, plugin, run
-from weave_model.attachment import Route
 from weave_model.errors import Conflict, NotReady
-from weave_model.prefix import Prefix
 
 __all__ = ["node", "plugin"]
 
@@ -38,9 +37,9 @@ async def test_add_claims_the_addresses_of_the_plugin(node: Node, plugin: Plugin
         {"address": "10.32.7.9/32", "gateway": "169.254.1.1", "interface": 1}
     ]
     assert body(answer)["dns"] == {"nameservers": ["10.96.0.10"]}
-    assert str(node.ipam.held[KEY].addresses[0]) == "10.32.7.9/32"
-    port = node.router.ports[KEY].port
-    assert port.routes == (Route(Prefix.parse("192.0.2.0/24")),)
+    assert node.ipam.held[KEY].addresses[0] == "10.32.7.9/32"
+    port = node.router.ports[KEY].attachment
+    assert list(port.routes) == [Route(destination="192.0.2.0/24")]
     assert port.generation == node.ipam.held[KEY].generation
 
 
@@ -49,7 +48,8 @@ async def test_add_uses_our_routes_when_the_plugin_gives_none(node: Node, plugin
 
     await run(node, "ADD")
 
-    assert node.router.ports[KEY].port.routes is None
+    port = node.router.ports[KEY].attachment
+    assert (list(port.routes), port.no_routes) == ([], False)
 
 
 async def test_del_calls_the_plugin_after_the_interface_is_gone(node: Node, plugin: Plugin) -> None:
@@ -155,7 +155,7 @@ async def test_add_uses_the_addresses_of_an_interrupted_add(node: Node, plugin: 
     assert (await run(node, "ADD")).exit_code == 0
 
     assert plugin.calls == ["ADD"]
-    assert node.router.ports[KEY].port.addresses == (Prefix.parse("10.32.7.9"),)
+    assert node.router.ports[KEY].attachment.addresses == ["10.32.7.9/32"]
 
 
 async def test_plugin_is_killed_when_it_hangs(

@@ -57,7 +57,7 @@ async def test_s45_gc_removes_nothing_without_a_list(node: Node) -> None:
 
 async def test_s45_gc_keeps_only_the_node_address_for_an_empty_list(node: Node) -> None:
     own = AttachmentKey("weave", ContainerId("weave:expose"), "weave")
-    await node.ipam.allocate(own, Workload(), (), (), 1.0)
+    await node.ipam_client.allocate(own, Workload(), (), (), 1.0)
     await add(node)
 
     await run(node, "GC", **attachments())

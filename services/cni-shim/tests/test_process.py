@@ -16,32 +16,14 @@ from typing import Any
 
 import pytest
 
-from weave.ipam.v1 import ipam_pb2
-from weave.ipam.v1.ipam_pb2_grpc import add_IpamServicer_to_server
-from weave.router.v1 import router_pb2
-from weave.router.v1.router_pb2_grpc import add_RouterServicer_to_server
 from weave_cni_shim.core.frame import Request, encode_request
 from weave_cni_shim.testing.exec_socket import read_answer
 from weave_cni_shim.testing.host import build
-from weave_runtime.rpc.server import Server
+from weave_ipam.testing.service import FakeIpam
+from weave_router.testing.service import FakeRouter
 from weave_runtime.testing.waiting import eventually
 
 START_S = 20.0
-
-
-class Ready:
-    """The GetStatus of ipam or router."""
-
-    def __init__(self, answer: object) -> None:
-        self._answer = answer
-
-    def __getattr__(self, name: str) -> Any:
-        if name[0].isupper():
-            return self._reply
-        raise AttributeError(name)
-
-    async def _reply(self, _request: object, _context: object) -> object:
-        return self._answer
 
 
 class Daemon:
@@ -103,12 +85,8 @@ async def daemon() -> AsyncIterator[Daemon]:
 @contextlib.asynccontextmanager
 async def services(folder: Path) -> AsyncIterator[None]:
     """ipam and router, both ready."""
-    ready_ipam: Any = Ready(ipam_pb2.GetStatusResponse(ready=True))
-    ready_router: Any = Ready(router_pb2.GetStatusResponse(ready=True))
-    ipam = Server(folder / "ipam/api.sock", ready=str, grace_s=0)
-    ipam.add(add_IpamServicer_to_server, ready_ipam)
-    router = Server(folder / "router/api.sock", ready=str, grace_s=0)
-    router.add(add_RouterServicer_to_server, ready_router)
+    ipam = FakeIpam().server(folder / "ipam/api.sock")
+    router = FakeRouter().server(folder / "router/api.sock")
     async with ipam, router:
         yield
 

@@ -32,7 +32,7 @@ ATTACH = cni_pb2.AttachRequest(key=KEY_ON_WIRE, netns_path="/run/netns/c1")
 async def stub(node: Node, tmp_path: Path) -> AsyncIterator[Any]:
     service = CniService(
         node.attacher,
-        node.ipam,
+        node.ipam_client,
         node.readiness,
         HostFiles(node.conflist, tmp_path / "bin" / "weave-net"),
         node.verbs.counters,
@@ -62,7 +62,7 @@ async def test_get_status_describes_a_ready_node(node: Node, stub: Any, tmp_path
 
 
 async def test_get_status_has_the_reasons_when_not_ready(node: Node, stub: Any) -> None:
-    node.ipam.not_ready = "ipam: awaiting consensus"
+    node.ipam.not_ready = "awaiting consensus"
 
     status = await stub.GetStatus(cni_pb2.GetStatusRequest())
 
@@ -73,7 +73,7 @@ async def test_get_status_has_the_reasons_when_not_ready(node: Node, stub: Any) 
 async def test_attach_returns_addresses_and_detach_releases_them(node: Node, stub: Any) -> None:
     attached = await stub.Attach(ATTACH)
     assert attached.addresses == ["10.32.0.1/32"]
-    assert node.router.ports[KEY].port.netns == "/run/netns/c1"
+    assert node.router.ports[KEY].attachment.netns_path == "/run/netns/c1"
 
     detached = await stub.Detach(cni_pb2.DetachRequest(key=KEY_ON_WIRE))
     assert detached.addresses == attached.addresses

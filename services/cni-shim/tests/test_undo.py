@@ -195,12 +195,12 @@ async def test_undo_that_cannot_be_stored_is_logged(
 async def test_attach_is_undone_when_an_answer_is_invalid(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    prepare = world.router.prepare
+    prepare = world.router_client.prepare
 
     async def without_gateways(port: Port, *, opens: bool) -> PreparedPort:
         return replace(await prepare(port, opens=opens), gateways=())
 
-    monkeypatch.setattr(world.router, "prepare", without_gateways)
+    monkeypatch.setattr(world.router_client, "prepare", without_gateways)
 
     with pytest.raises(DomainError, match="0 gateways"):
         await world.start()

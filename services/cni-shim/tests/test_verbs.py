@@ -8,13 +8,14 @@ from typing import Any
 
 import pytest
 
+from weave.router.v1.router_pb2 import Attachment
+from weave.types.v1.types_pb2 import Route, Workload
 from weave_cni_shim.core.frame import ANSWER_LIMIT, Request
 from weave_cni_shim.testing.calls import KEY, Response, add, run
 from weave_cni_shim.testing.fixtures import node
 from weave_cni_shim.testing.node import Node
-from weave_model.attachment import Route, Workload
 from weave_model.errors import Absent, Exhausted, NotReady
-from weave_model.prefix import Prefix
+from weave_router.testing.service import FakePort
 
 __all__ = ["node"]
 
@@ -29,11 +30,11 @@ async def test_add_passes_on_the_requested_values(node: Node) -> None:
         runtimeConfig={"ips": ["10.32.0.9"], "mac": "02:00:00:00:00:01"},
     )
 
-    port = node.router.ports[KEY].port
-    assert port.workload == Workload("shop", "cart-0", "u1")
-    assert port.addresses == (Prefix.parse("10.32.0.9"),)
-    assert port.routes == (Route(Prefix.parse("192.0.2.0/24")),)
-    assert (port.mtu, port.mac) == (1400, b"\x02\0\0\0\0\x01")
+    port = node.router.ports[KEY].attachment
+    assert port.workload == Workload(namespace="shop", name="cart-0", uid="u1")
+    assert port.addresses == ["10.32.0.9/32"]
+    assert list(port.routes) == [Route(destination="192.0.2.0/24")]
+    assert (port.mtu, port.mac) == (1400, "02:00:00:00:00:01")
 
 
 async def test_s10_add_rejects_the_namespace_of_the_node(node: Node) -> None:
@@ -104,7 +105,7 @@ async def test_unexpected_error_is_internal_and_leaves_nothing(
     async def broken(*_: object) -> None:
         raise RuntimeError("bug")
 
-    monkeypatch.setattr(node.npc, "admit", broken)
+    monkeypatch.setattr(node.npc_client, "admit", broken)
 
     response = await run(node, "ADD")
 
@@ -121,7 +122,7 @@ async def test_s39_status_succeeds_when_an_add_would(node: Node) -> None:
 
 
 async def test_s40_status_has_the_reason_when_an_add_would_fail(node: Node) -> None:
-    node.ipam.not_ready = "ipam: universe is full"
+    node.ipam.not_ready = "universe is full"
     node.stage.errors["router.why_not_ready:before"] = NotReady("router does not answer")
 
     response = await run(node, "STATUS")
@@ -131,17 +132,17 @@ async def test_s40_status_has_the_reason_when_an_add_would_fail(node: Node) -> N
 
 
 async def test_s39_status_has_another_code_when_running_pods_may_be_cut_off(node: Node) -> None:
-    node.router.not_ready = "router: the data plane is being set up"
+    node.router.not_ready = "the data plane is being set up"
     unused = await run(node, "STATUS")
 
-    node.router.is_impaired = True
+    node.router.ports[KEY] = FakePort(Attachment())
     used = await run(node, "STATUS")
 
     assert (unused.code, used.code) == (50, 51)
 
 
 async def test_s41_other_commands_work_when_status_fails(node: Node) -> None:
-    node.ipam.not_ready = "ipam: universe is full"
+    node.ipam.not_ready = "universe is full"
 
     assert (await run(node, "DEL")).status == 0
 
@@ -173,7 +174,7 @@ async def test_failures_are_counted_and_logged_with_the_container(
 async def test_failed_status_calls_are_not_logged_as_warnings(
     node: Node, caplog: pytest.LogCaptureFixture
 ) -> None:
-    node.ipam.not_ready = "ipam: universe is full"
+    node.ipam.not_ready = "universe is full"
 
     await run(node, "STATUS")
 
@@ -181,11 +182,11 @@ async def test_failed_status_calls_are_not_logged_as_warnings(
 
 
 async def test_add_has_the_reason_while_packets_of_a_new_pod_would_not_pass(node):
-    node.router.not_ready = "router: packets are not encrypted"
+    node.router.not_ready = "packets are not encrypted"
     await run(node, "STATUS")
 
     refused = await run(node, "ADD")
-    assert (refused.code, refused.body["msg"]) == (11, node.router.not_ready)
+    assert (refused.code, refused.body["msg"]) == (11, "router: packets are not encrypted")
     assert node.is_empty
 
     node.router.not_ready = ""

@@ -5,36 +5,31 @@ from __future__ import annotations
 import asyncio
 from typing import Any, cast
 
+from weave_gossip.testing.mesh import Coordinated
+from weave_gossip.testing.service import FakeCoordination
 from weave_ipam.codec import fence_book
 from weave_ipam.core.values.documents import Fence, Registration
 from weave_ipam.core.values.effects import ProposeGenesis, ReadFence, RecordHoldings, WriteFence
 from weave_ipam.driver.owner import Owner
 from weave_ipam.mesh.effect_runner import EffectRunner, genesis_key
 from weave_ipam.mesh.gossip_client import GossipClient
-from weave_ipam.testing.mesh import Coordinated
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, Genesis, RingView
 from weave_runtime.rpc.watch import Table
+from weave_runtime.testing import LocalChannel
 from weave_runtime.testing.waiting import eventually
 
 ME = PeerName(b"\x02\0\0\0\0\x01")
 OTHER = PeerName(b"\x02\0\0\0\0\x02")
 
 
-class Gossip:
+class Gossip(GossipClient):
     """Coordination that answers at once."""
-
-    has_local_coordination = False
 
     def __init__(self) -> None:
         self.shared = Coordinated()
-
-    async def get(self, key: str) -> tuple[int, bytes]:
-        return self.shared.get(key)
-
-    async def compare_and_swap(self, key: str, expected: int, value: bytes) -> int | None:
-        return self.shared.compare_and_swap(key, expected, value)
+        super().__init__(LocalChannel(FakeCoordination(self.shared)))
 
 
 class Inputs:
@@ -74,7 +69,7 @@ class Inputs:
 async def test_lost_records_are_written_again() -> None:
     gossip, inputs, genesis = Gossip(), Inputs(), Genesis((ME,))
     ring: Table[Family, RingView] = Table()
-    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), ring)
+    runner = EffectRunner(cast("Owner", inputs), gossip, ring)
 
     runner.perform(ProposeGenesis(Family.IPV4, genesis))
     runner.perform(WriteFence(Fence(OTHER, Epoch(1), ME), FIRST))
@@ -96,7 +91,7 @@ async def test_peer_without_a_fence_learns_its_registered_life() -> None:
     gossip, inputs = Gossip(), Inputs()
     returns = fence_book.register(b"", [Registration(ME, Epoch(3))])
     gossip.shared.compare_and_swap(fence_book.RETURNS, 0, returns)
-    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), Table())
+    runner = EffectRunner(cast("Owner", inputs), gossip, Table())
 
     runner.perform(ReadFence(ME))
     async with asyncio.timeout(10.0):
@@ -118,7 +113,7 @@ async def test_each_read_of_a_fence_gets_an_answer_while_a_registration_is_dropp
     gossip.shared.compare_and_swap(fence_book.key_of(OTHER), 0, fence_book.put(b"", fence))
     stale = fence_book.register(b"", [Registration(OTHER, FIRST)])
     gossip.shared.compare_and_swap(fence_book.RETURNS, 0, stale)
-    runner = EffectRunner(cast("Owner", inputs), cast("GossipClient", gossip), Table())
+    runner = EffectRunner(cast("Owner", inputs), gossip, Table())
 
     for _ in range(3):
         inputs.has_read.clear()

@@ -7,6 +7,8 @@ from typing import Any, cast
 
 import pytest
 
+from weave_gossip.testing.mesh import Coordinated
+from weave_gossip.testing.service import FakeCoordination
 from weave_ipam.codec import fence_book
 from weave_ipam.codec.coordination import decode_returns
 from weave_ipam.core.values.documents import Fence, Registration
@@ -20,12 +22,11 @@ from weave_ipam.core.values.effects import (
 from weave_ipam.driver.owner import Owner
 from weave_ipam.mesh.effect_runner import EffectRunner
 from weave_ipam.mesh.gossip_client import GossipClient
-from weave_ipam.testing.mesh import Coordinated
-from weave_model.errors import Aborted
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
 from weave_model.ring import FIRST, Epoch, RingView
 from weave_runtime.rpc.watch import Table
+from weave_runtime.testing import LocalChannel
 
 # Coordination's limit for one value, and the size that a ConfigMap can hold in base64 (1 MiB in
 # etcd).
@@ -123,27 +124,20 @@ def in_one_key() -> tuple[int, int]:
     return first, next(n for n in others if fence_book.key_of(gone(n)) == key)
 
 
-class Raced:
+class Raced(GossipClient):
     """A gossip with another writer, which writes one of these fences before each of ours."""
-
-    has_local_coordination = False
 
     def __init__(self, first: list[Fence]) -> None:
         self._shared = Coordinated()
         self._first = first
-
-    async def get(self, key: str) -> tuple[int, bytes]:
-        return self._shared.get(key)
+        super().__init__(LocalChannel(FakeCoordination(self._shared)))
 
     async def compare_and_swap(self, key: str, expected: int, value: bytes) -> int | None:
         if self._first:
             revision, before = self._shared.get(key)
             other = fence_book.put(before, self._first.pop(0))
             self._shared.compare_and_swap(key, revision, other)
-        try:
-            return self._shared.compare_and_swap(key, expected, value)
-        except Aborted:
-            return None
+        return await super().compare_and_swap(key, expected, value)
 
 
 class Core:
@@ -193,7 +187,7 @@ async def told(coordinated: Raced, effect: Effect) -> object:
     """Performs an effect, and returns the input that the core gets."""
     core = Core()
     ring: Table[Family, RingView] = Table()
-    runner = EffectRunner(cast("Owner", Posts(core)), cast("GossipClient", coordinated), ring)
+    runner = EffectRunner(cast("Owner", Posts(core)), coordinated, ring)
     runner.perform(effect)
     async with asyncio.timeout(10.0):
         await core.done.wait()

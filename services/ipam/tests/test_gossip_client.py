@@ -11,9 +11,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from weave_gossip.testing.mesh import Coordinated, Mesh, MeshPeer
+from weave_gossip.testing.service import FakeGossip
 from weave_ipam.mesh.gossip_client import Document, DocumentKey, GossipClient, Peer
-from weave_ipam.testing.gossip import FakeGossip
-from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
 from weave_model.errors import NotReady
 from weave_model.peer import PeerName
 from weave_runtime.rpc import replication

@@ -7,10 +7,10 @@ import logging
 
 import pytest
 
+from weave_gossip.testing.mesh import Mesh
 from weave_ipam.config import GuessedConsensus
 from weave_ipam.testing import cluster as testing
 from weave_ipam.testing.cluster import TIMEOUT_S, MakeCluster, code_of, seeded, small
-from weave_ipam.testing.mesh import Mesh
 from weave_model.peer import PeerName
 
 

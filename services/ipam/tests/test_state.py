@@ -11,8 +11,8 @@ import grpc
 import pytest
 
 from weave.ipam.v1 import ipam_pb2
+from weave_gossip.testing.mesh import Mesh
 from weave_ipam.testing.cluster import TIMEOUT_S, IpamNode, cluster, code_of, seeded
-from weave_ipam.testing.mesh import Mesh
 from weave_model.prefix import Prefix
 from weave_runtime.testing import RedisServer
 from weave_runtime.testing.waiting import first_result

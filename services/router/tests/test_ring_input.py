@@ -8,24 +8,14 @@ from pathlib import Path
 import pytest
 
 from services.router.tests.worlds import SELF, V4, V6
-from weave.ipam.v1.ipam_pb2 import RingView as RingMessage
-from weave.ipam.v1.ipam_pb2 import WatchRingResponse
-from weave.ipam.v1.ipam_pb2_grpc import IpamServicer, IpamStub, add_IpamServicer_to_server
+from weave.ipam.v1.ipam_pb2_grpc import IpamStub
+from weave_ipam.testing.service import FakeIpam
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_router.core.settings import Settings
 from weave_router.node.inputs import follow_ring
 from weave_router.node.node import Node
 from weave_runtime.rpc.client import connect
-from weave_runtime.rpc.server import Server
-
-
-class OnlyIpv4(IpamServicer):
-    async def WatchRing(self, _request, _context):  # noqa: N802
-        yield WatchRingResponse(snapshot_start={})
-        yield WatchRingResponse(ring=RingMessage(family=Family.IPV4, universe=str(V4)))
-        yield WatchRingResponse(synced={})
-        await asyncio.Future()
 
 
 @pytest.mark.parametrize("ranges", [(V4, V6), (V4,)])
@@ -35,8 +25,7 @@ async def test_missing_ring_stays_while_the_options_have_its_family(
     learnt = asyncio.Event()
     node = Node(Settings(ipalloc_range=ranges), on_peers=learnt.set)
     node.mesh.learn_rings({u.family: RingView(u, (OwnedBlock(u, SELF),)) for u in (V4, V6)})
-    server = Server(tmp_path / "s", ready=str, grace_s=0)
-    server.add(add_IpamServicer_to_server, OnlyIpv4())
+    server = FakeIpam(RingView(V4, ())).server(tmp_path / "s")
 
     async with server, connect(tmp_path / "s") as channel, asyncio.TaskGroup() as tasks:
         following = tasks.create_task(follow_ring(node, IpamStub(channel)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import shutil
 import subprocess
 import tempfile
@@ -30,6 +31,25 @@ async def serving(
         server.add(register, servicer)
         async with server, connect(Path(directory) / "api.sock") as channel:
             yield channel
+
+
+class LocalChannel:
+    """A channel whose unary calls run a servicer in the task of the caller, without a socket.
+
+    The order of events is thus the same in each run. A DomainError reaches the caller as it is.
+    """
+
+    def __init__(self, servicer: object) -> None:
+        self._servicer = servicer
+
+    def unary_unary(self, path: str, **_: object) -> Callable[..., Any]:
+        return functools.partial(self.call, path.rpartition("/")[2])
+
+    def unary_stream(self, _path: str, **_: object) -> None:
+        """Streams need `serving`."""
+
+    async def call(self, rpc: str, request: Any, **_: object) -> Any:
+        return await getattr(self._servicer, rpc)(request, None)
 
 
 class RedisServer:

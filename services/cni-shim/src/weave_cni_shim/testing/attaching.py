@@ -12,7 +12,7 @@ from weave_cni_shim.clients.backends import NoNpc
 from weave_cni_shim.core.call import removal
 from weave_cni_shim.core.frame import Request
 from weave_cni_shim.core.result import Attached
-from weave_cni_shim.testing.services import FakeIpam, FakeNpc, FakeRouter, Stage
+from weave_cni_shim.testing.services import FakeServices
 from weave_model.attachment import AttachmentKey, ContainerId
 
 KEY = AttachmentKey("weave", ContainerId("c1"), "eth0")
@@ -25,22 +25,20 @@ POINTS = [f"{step}:{moment}" for step in STEPS for moment in ("before", "after")
 
 
 @dataclass
-class World:
+class World(FakeServices):
     """An attacher with fake services."""
 
     timeout_s: float = 30.0
-    stage: Stage = field(default_factory=Stage)
     postponed: list[Request] = field(default_factory=list)
     disk_full: bool = False
     has_npc: bool = True
 
     def __post_init__(self) -> None:
-        self.ipam, self.router = FakeIpam(self.stage), FakeRouter(self.stage)
-        self.npc = FakeNpc(self.stage)
-        self.own = OwnAddresses(self.ipam)
-        npc = self.npc if self.has_npc else NoNpc()
+        super().__post_init__()
+        self.own = OwnAddresses(self.ipam_client)
+        npc = self.npc_client if self.has_npc else NoNpc()
         self.attacher = Attacher(
-            self.router, npc, timeout_s=self.timeout_s, postpone=self._postpone
+            self.router_client, npc, timeout_s=self.timeout_s, postpone=self._postpone
         )
 
     async def _postpone(self, request: Request) -> None:

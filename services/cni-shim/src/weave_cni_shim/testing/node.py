@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from weave_cni_shim.addresses.delegations import Delegations
@@ -18,46 +18,43 @@ from weave_cni_shim.host.install import Conflist
 from weave_cni_shim.readiness.needs import Needs
 from weave_cni_shim.readiness.readiness import Readiness
 from weave_cni_shim.requests.verbs import Verbs
-from weave_cni_shim.testing.services import FakeIpam, FakeNpc, FakeRouter, Stage
+from weave_cni_shim.testing.services import FakeServices
 from weave_runtime.filesystem.host_files import CONFLIST
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 
 @dataclass
-class Node:
+class Node(FakeServices):
     """All parts. `folder` has the spool and the conflist."""
 
     folder: Path
     timeout_s: float = 30.0
-    stage: Stage = field(default_factory=Stage)
 
     def __post_init__(self) -> None:
-        self.ipam, self.router = FakeIpam(self.stage), FakeRouter(self.stage)
-        self.npc = FakeNpc(self.stage)
+        super().__post_init__()
+        ipam, router, npc = self.ipam_client, self.router_client, self.npc_client
         self.spool = Spool(self.folder / "spool", retry_s=0.01, patience_s=0.5)
-        self.attacher = Attacher(
-            self.router, self.npc, timeout_s=self.timeout_s, postpone=self.spool.keep
-        )
+        self.attacher = Attacher(router, npc, timeout_s=self.timeout_s, postpone=self.spool.keep)
         self.delegations = Delegations(self.folder / "delegated")
-        sources = AddressSources(self.ipam, self.delegations, self.folder / "bin")
-        self.collector = Collector(self.attacher, self.ipam, self.router, sources)
+        sources = AddressSources(ipam, self.delegations, self.folder / "bin")
+        self.collector = Collector(self.attacher, ipam, router, sources)
         self.conflist = Conflist(self.folder / "net.d" / CONFLIST, render(mtu=0, chain=()))
         self.readiness = Readiness(
             Needs(
-                [self.ipam.why_not_ready, self.router.why_not_ready, self.npc.why_not_ready],
-                shortage=lambda: self.ipam.shortage,
+                [ipam.why_not_ready, router.why_not_ready, npc.why_not_ready],
+                shortage=lambda: ipam.shortage,
             ),
             self.conflist,
             patience_s=0.0,
         )
-        address_adds = AddressAdds(self.ipam, self.attacher.turns, postpone=self.spool.keep)
+        address_adds = AddressAdds(ipam, self.attacher.turns, postpone=self.spool.keep)
         self.verbs = Verbs(
             Lifecycle(self.attacher, address_adds, sources, self.spool, mtu=0),
             sources,
             self.collector,
-            self.ipam,
-            self.router,
+            ipam,
+            router,
             self.readiness,
         )
 

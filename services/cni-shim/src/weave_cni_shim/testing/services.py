@@ -1,27 +1,28 @@
-"""ipam, router and npc in memory, for tests of everything that calls them.
+"""The real clients of ipam, router and npc call the fakes of these services without a socket.
 
-They implement the contracts of their protos and nothing else. A call that is cancelled after its
-effect leaves the effect behind, like an RPC with a lost answer. Every operation passes two points,
-`<name>:before` and `<name>:after` its effect. A test can stop it there or make it fail.
+A call that is cancelled after its effect leaves the effect behind, like an RPC with a lost answer.
+Every operation passes two points, `<name>:before` and `<name>:after` its effect. A test can stop
+it there or make it fail.
 """
 
 from __future__ import annotations
 
 import asyncio
-import itertools
 from collections import defaultdict
-from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
-from weave_cni_shim.core.address import InterfaceAddress
-from weave_cni_shim.core.port import Allocated, LiveAttachment, Port, PreparedPort
-from weave_model.attachment import AttachmentKey, Route, Workload
-from weave_model.errors import Aborted, Absent, Conflict, DomainError, Invalid
-from weave_model.prefix import Family, Prefix
+from weave_cni_shim.clients.services import IpamClient, NpcClient, RouterClient
+from weave_ipam.testing.service import FakeIpam
+from weave_model.attachment import AttachmentKey
+from weave_model.errors import DomainError
+from weave_npc.testing.service import FakeNpc
+from weave_router.testing.service import FakeRouter
+from weave_runtime.rpc.messages import read_key
+from weave_runtime.testing import LocalChannel
 
-UNIVERSE = Prefix.parse("10.32.0.0/12")
-GATEWAY = Prefix.parse("169.254.1.1")
-HOST_MAC = bytes.fromhex("0a00a9fe0101")
+# An operation has the name of the client's method. That of most RPCs is the same in lower case.
+_OPERATIONS = {"List": "keys", "ListAttachments": "attachments", "GetStatus": "why_not_ready"}
 
 
 class Stage:
@@ -44,7 +45,7 @@ class Stage:
         self._held.pop(point)[1].set()
 
     async def pass_point(self, name: str, moment: str) -> None:
-        """Called by the fakes."""
+        """The channels call it before and after each effect."""
         if moment == "before":
             self.calls.append(name)
         point = f"{name}:{moment}"
@@ -57,177 +58,44 @@ class Stage:
             raise error
 
 
-@dataclass
-class FakeIpam:
-    """Allocations of one node."""
+class _StagedChannel(LocalChannel):
+    """Each call passes its two points on the stage."""
 
-    stage: Stage
-    held: dict[AttachmentKey, Allocated] = field(default_factory=dict)
-    not_ready: str = ""
-    shortage: str = ""
-    _numbers: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
+    def __init__(self, stage: Stage, service: str, fake: object) -> None:
+        super().__init__(fake)
+        self._stage, self._service = stage, service
+        self._turns: defaultdict[AttachmentKey, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def allocate(
-        self,
-        key: AttachmentKey,
-        workload: Workload,  # noqa: ARG002 - recorded by the real one
-        subnets: Sequence[Prefix],
-        requested: Sequence[Prefix],
-        timeout_s: float,  # noqa: ARG002 - the test decides how long it takes
-    ) -> Allocated:
-        await self.stage.pass_point("ipam.allocate", "before")
-        if known := self.held.get(key):
-            given = Allocated(known.addresses, known.generation, existed=True)
+    async def call(self, rpc: str, request: Any, **_: object) -> Any:
+        if rpc != "Prepare":
+            return await self._pass_points(rpc, request)
+        async with self._turns[read_key(request.attachment.key)]:
+            return await self._pass_points(rpc, request)
+
+    async def _pass_points(self, rpc: str, request: Any) -> Any:
+        name = f"{self._service}.{_OPERATIONS.get(rpc, rpc.lower())}"
+        await self._stage.pass_point(name, "before")
+        if rpc == "Activate":
+            # As in the real router, it waits for a Prepare of the same key that has begun.
+            async with self._turns[read_key(request.key)]:
+                answer = await super().call(rpc, request)
         else:
-            number = next(self._numbers)
-            subnet = subnets[0] if subnets else UNIVERSE
-            address = requested[0].address if requested else subnet.address + number
-            if any(address == other.addresses[0].address for other in self.held.values()):
-                raise Conflict(f"{requested[0]} is held by another attachment")
-            addresses = (InterfaceAddress(Family.IPV4, address, subnet.length),)
-            given = self.held[key] = Allocated(addresses, number)
-        await self.stage.pass_point("ipam.allocate", "after")
-        return given
-
-    async def claim(
-        self,
-        key: AttachmentKey,
-        workload: Workload,  # noqa: ARG002
-        addresses: Sequence[Prefix],
-        timeout_s: float,  # noqa: ARG002
-    ) -> int:
-        await self.stage.pass_point("ipam.claim", "before")
-        for address in addresses:
-            if not UNIVERSE.contains(address):
-                raise Invalid(f"{address} is outside {UNIVERSE}")
-        number = next(self._numbers)
-        given = tuple(map(InterfaceAddress.alone, addresses))
-        number = self.held.setdefault(key, Allocated(given, number)).generation
-        await self.stage.pass_point("ipam.claim", "after")
-        return number
-
-    async def lookup(self, key: AttachmentKey) -> Allocated:
-        await self.stage.pass_point("ipam.lookup", "before")
-        return self.held.get(key, Allocated((), 0))
-
-    async def release(self, key: AttachmentKey, generation: int = 0) -> tuple[Prefix, ...]:
-        await self.stage.pass_point("ipam.release", "before")
-        held = self.held.get(key)
-        released: tuple[Prefix, ...] = ()
-        if held and generation in (0, held.generation):
-            del self.held[key]
-            released = tuple(address.host for address in held.addresses)
-        await self.stage.pass_point("ipam.release", "after")
-        return released
-
-    async def keys(self, network: str) -> list[AttachmentKey]:
-        await self.stage.pass_point("ipam.keys", "before")
-        return [key for key in self.held if network in ("", key.network)]
-
-    async def why_not_ready(self) -> str:
-        await self.stage.pass_point("ipam.why_not_ready", "before")
-        return self.not_ready
+            answer = await super().call(rpc, request)
+        await self._stage.pass_point(name, "after")
+        return answer
 
 
-@dataclass
-class FakePort:
-    """One interface in a sandbox."""
+@dataclass(kw_only=True)
+class FakeServices:
+    """It has the fakes of one node, and a client for each."""
 
-    port: Port
-    is_open: bool = False
-    sandbox_exists: bool = True
-    differences: list[str] = field(default_factory=list)
+    stage: Stage = field(default_factory=Stage)
 
+    def __post_init__(self) -> None:
+        self.ipam, self.router, self.npc = FakeIpam(), FakeRouter(), FakeNpc()  # type: ignore[abstract]
+        self.ipam_client = IpamClient(self._channel("ipam", self.ipam))
+        self.router_client = RouterClient(self._channel("router", self.router))
+        self.npc_client = NpcClient(self._channel("npc", self.npc))
 
-@dataclass
-class FakeRouter:
-    """Interfaces of one node."""
-
-    stage: Stage
-    ports: dict[AttachmentKey, FakePort] = field(default_factory=dict)
-    not_ready: str = ""
-    is_impaired: bool = False
-    _turns: defaultdict[AttachmentKey, asyncio.Lock] = field(
-        default_factory=lambda: defaultdict(asyncio.Lock)
-    )
-
-    async def prepare(self, port: Port, *, opens: bool = False) -> PreparedPort:
-        async with self._turns[port.key]:
-            return await self._prepare(port, opens=opens)
-
-    async def _prepare(self, port: Port, *, opens: bool) -> PreparedPort:
-        await self.stage.pass_point("router.prepare", "before")
-        known = self.ports.get(port.key)
-        if known and known.port.addresses != port.addresses:
-            raise Conflict(f"{port.key} is attached with other addresses")
-        self.ports.setdefault(port.key, FakePort(port))
-        self.ports[port.key].is_open |= opens
-        await self.stage.pass_point("router.prepare", "after")
-        return PreparedPort(
-            host_interface=f"vethwepl{port.key.container_id[:7]}",
-            host_mac=HOST_MAC,
-            mac=port.mac or bytes.fromhex("0a580a200001"),
-            mtu=port.mtu or 1450,
-            routes=port.routes or (Route(Prefix.parse("0.0.0.0/0"), GATEWAY),),
-            gateways=(GATEWAY,) * len(port.addresses),
-            is_open=opens,
-        )
-
-    async def activate(self, key: AttachmentKey, generation: int) -> None:
-        await self.stage.pass_point("router.activate", "before")
-        async with self._turns[key]:
-            self._activate(key, generation)
-        await self.stage.pass_point("router.activate", "after")
-
-    def _activate(self, key: AttachmentKey, generation: int) -> None:
-        if key not in self.ports:
-            raise Absent(f"{key} is not prepared")
-        if self.ports[key].port.generation != generation:
-            raise Aborted(f"{key} was prepared again")
-        self.ports[key].is_open = True
-
-    async def detach(self, key: AttachmentKey, netns: str) -> None:  # noqa: ARG002
-        await self.stage.pass_point("router.detach", "before")
-        self.ports.pop(key, None)
-        await self.stage.pass_point("router.detach", "after")
-
-    async def check(self, key: AttachmentKey, netns: str) -> list[str]:  # noqa: ARG002
-        await self.stage.pass_point("router.check", "before")
-        if key not in self.ports:
-            raise Absent(f"{key} is not attached")
-        return self.ports[key].differences
-
-    async def attachments(self, network: str, netns: str = "") -> list[LiveAttachment]:
-        await self.stage.pass_point("router.attachments", "before")
-        return [
-            LiveAttachment(key, sandbox_exists=item.sandbox_exists, is_open=item.is_open)
-            for key, item in self.ports.items()
-            if network in ("", key.network) and netns in ("", item.port.netns)
-        ]
-
-    async def why_not_ready(self) -> str:
-        await self.stage.pass_point("router.why_not_ready", "before")
-        return self.not_ready
-
-
-@dataclass
-class FakeNpc:
-    """Attachments whose policy is in force."""
-
-    stage: Stage
-    admitted: set[AttachmentKey] = field(default_factory=set)
-    must_admit: bool = True
-
-    async def admit(self, port: Port) -> None:
-        await self.stage.pass_point("npc.admit", "before")
-        self.admitted.add(port.key)
-        await self.stage.pass_point("npc.admit", "after")
-
-    async def retire(self, key: AttachmentKey) -> None:
-        await self.stage.pass_point("npc.retire", "before")
-        self.admitted.discard(key)
-        await self.stage.pass_point("npc.retire", "after")
-
-    async def why_not_ready(self) -> str:
-        await self.stage.pass_point("npc.why_not_ready", "before")
-        return ""
+    def _channel(self, service: str, fake: object) -> Any:
+        return _StagedChannel(self.stage, service, fake)

@@ -1,1 +1,1 @@
-"""Fakes for tests of gossip and for simulations of the mesh. The service never imports them."""
+"""The fake of gossip, and a signer for tests and simulations. The service never imports them."""

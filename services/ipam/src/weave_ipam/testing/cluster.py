@@ -13,16 +13,17 @@ from typing import Any, Self
 import grpc
 
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
+from weave.router.v1 import router_pb2
+from weave_gossip.testing.mesh import Coordinated, Mesh, MeshPeer
+from weave_gossip.testing.service import FakeGossip
 from weave_ipam.config import Config, Init
 from weave_ipam.core.values.options import Consensus, Seeded
-from weave_ipam.testing.gossip import FakeGossip
-from weave_ipam.testing.mesh import Coordinated, Mesh, MeshPeer
-from weave_ipam.testing.router import Attached, FakeRouter
 from weave_ipam.wiring import run
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Genesis
+from weave_router.testing.service import FakePort, FakeRouter
 from weave_runtime.lifecycle.process import Supervisor
 from weave_runtime.rpc.client import connect
 from weave_runtime.rpc.messages import write_key
@@ -62,7 +63,7 @@ class IpamNode:
         self.name = peer.name
         self.directory = directory
         self.gossip = FakeGossip(config.gossip_path, peer, coordinated)
-        self.router = FakeRouter(config.router_path)
+        self.router = FakeRouter()  # type: ignore[abstract]
         self.channel = connect(config.socket_path)
         self.stub = ipam_pb2_grpc.IpamStub(self.channel)
         self._serving: list[contextlib.AsyncExitStack] = []
@@ -85,7 +86,7 @@ class IpamNode:
     async def start_router(self) -> None:
         """Starts the router."""
         self._router_up = contextlib.AsyncExitStack()
-        await self._router_up.enter_async_context(self.router)
+        await self._router_up.enter_async_context(self.router.server(self.config.router_path))
 
     async def stop_router(self) -> None:
         """Ends the router. Idempotent."""
@@ -216,9 +217,11 @@ class IpamNode:
     def attach(self, pods: Mapping[str, str], *, sandbox_exists: bool = True) -> None:
         """Has the router show pods with these addresses."""
         for pod, address in pods.items():
-            self.router.attached[pod_key(pod)] = Attached(
-                (Prefix.parse(address),), sandbox_exists=sandbox_exists
+            attachment = router_pb2.Attachment(
+                key=write_key(pod_key(pod)), addresses=[str(Prefix.parse(address))], generation=1
             )
+            port = FakePort(attachment, is_open=True, sandbox_exists=sandbox_exists)
+            self.router.ports[pod_key(pod)] = port
 
     async def until_ready(self) -> None:
         """Returns when an Allocate would succeed."""

@@ -16,10 +16,10 @@ from typing import Self
 import grpc
 
 from weave.ipam.v1 import ipam_pb2, ipam_pb2_grpc
-from weave_ipam.testing.gossip import FakeGossip
-from weave_ipam.testing.mesh import Coordinated, Mesh
-from weave_ipam.testing.router import FakeRouter
+from weave_gossip.testing.mesh import Coordinated, Mesh
+from weave_gossip.testing.service import FakeGossip
 from weave_model.peer import PeerName
+from weave_router.testing.service import FakeRouter
 from weave_runtime.rpc.client import connect
 
 NAME = PeerName(b"\x02\0\0\0\0\x01")
@@ -31,7 +31,7 @@ class IpamProcess:
 
     def __init__(self, directory: Path, *options: str) -> None:
         self.directory = directory
-        self.router = FakeRouter(directory / "router" / "api.sock")
+        self._router = FakeRouter().server(directory / "router" / "api.sock")  # type: ignore[abstract]
         self._gossip = FakeGossip(
             directory / "gossip" / "api.sock", Mesh().add(NAME), Coordinated()
         )
@@ -40,12 +40,12 @@ class IpamProcess:
 
     async def __aenter__(self) -> Self:
         await self._gossip.__aenter__()
-        await self.router.__aenter__()
+        await self._router.__aenter__()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
         await self.kill()
-        await self.router.__aexit__(*exc)
+        await self._router.__aexit__(*exc)
         await self._gossip.__aexit__(*exc)
 
     @property

@@ -46,6 +46,7 @@ class Peer:
     incarnation: int
     node_uid: str
     collision: str = ""
+    underlay: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +67,8 @@ class MeshPeer:
         self.node_uid = node_uid
         self.incarnation = 1
         self.targets: list[str] = []
+        # The secrets of the mesh by their ids. They do not change while the process runs.
+        self.secrets: dict[str, bytes] = {}
         self.peers: Table[PeerName, Peer] = Table()
         self.quarantined: dict[tuple[str, PeerName, str], Quarantined] = {}
         self._topics: dict[str, Table[tuple[PeerName, str], Document]] = {}

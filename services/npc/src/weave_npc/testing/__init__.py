@@ -1,0 +1,1 @@
+"""The fake of npc. The service never imports it."""
