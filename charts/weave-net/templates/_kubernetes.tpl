@@ -24,11 +24,15 @@ refuse all Unix sockets, and our services talk over those.
 
 {{/*
 The annotations that Kubernetes 1.29 takes instead of that field. A manifest has both, because it may be applied to any
-version. The argument is a list: the root context, and the names of containers.
+version. Helm keeps them after it has taken a manifest over: it could not remove that of a container otherwise.
+The argument is a list: the root context, and the names of containers.
 */}}
 {{- define "weave-net.appArmorAnnotations" -}}
 {{- $root := first . }}
-{{- if and (include "weave-net.leavesAppArmor" $root) (not (and (include "weave-net.hasAppArmorField" $root) (include "weave-net.seesCluster" $root))) }}
+{{- $agents := lookup "apps/v1" "DaemonSet" $root.Release.Namespace $root.Values.name }}
+{{- $isInUse := dig "spec" "template" "metadata" "annotations" "container.apparmor.security.beta.kubernetes.io/gossip" "" $agents }}
+{{- $fieldIsEnough := and (include "weave-net.hasAppArmorField" $root) (include "weave-net.seesCluster" $root) (not $isInUse) }}
+{{- if and (include "weave-net.leavesAppArmor" $root) (not $fieldIsEnough) }}
 {{- range compact (rest .) }}
 container.apparmor.security.beta.kubernetes.io/{{ . }}: unconfined
 {{- end }}
