@@ -35,7 +35,7 @@ def test_process_that_ends_is_missed_only_while_its_device_exists(tmp_path, is_d
     device = SimpleNamespace(mtu=1400)
     opener = SimpleNamespace(
         open=lambda *_: tuple(os.open(os.devnull, os.O_RDONLY) for _ in range(3)),
-        look=lambda _: (device.mtu, ()),
+        mtu_and_hosts=lambda _: (device.mtu, ()),
         close=lambda: None,
     )
     with closing(Sleeves(tmp_path / "router.sock", opener)) as sleeves:
