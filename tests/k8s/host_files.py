@@ -19,5 +19,8 @@ def with_libraries(*programs: str) -> dict[str, bytes]:
             raise ClusterError(f"{program} is missing; `make system` installs it")
         needed = subprocess.run(["ldd", found], capture_output=True, text=True, check=True).stdout
         for each in (found, *re.findall(r"(/\S+) \(0x", needed)):
-            files[each.removeprefix("/")] = Path(each).read_bytes()
+            # An image has no ld.so.cache, so its loader looks only in the usual folders.
+            is_usual = each == found or each.startswith(("/lib", "/usr/lib"))
+            path = each.removeprefix("/") if is_usual else f"lib/{Path(each).name}"
+            files[path] = Path(each).read_bytes()
     return files

@@ -11,5 +11,5 @@ NAME = "localhost/redis:1"
 
 
 def write_archive(path: Path) -> None:
-    """Writes an image with server, client and the programs of preStop, with their libraries."""
-    oci.write_archive(path, NAME, with_libraries("redis-server", "redis-cli", "sh", "rm"))
+    """Writes an image with server and client, and their libraries."""
+    oci.write_archive(path, NAME, with_libraries("redis-server", "redis-cli"))
