@@ -37,12 +37,7 @@ def test_only_agent_sleeve_and_cleaners_are_unconfined():
     found = pods(render(ALL, "--kube-version=1.30.0"))
 
     unconfined = {name for name, pod in found.items() if profile(pod) or annotated(pod)}
-    assert unconfined == {
-        "weave-net",
-        "weave-net-sleeve",
-        "weave-net-uninstall",
-        "weave-net-cleanup",
-    }
+    assert unconfined == {"weave-net", "weave-net-sleeve", "weave-net-uninstall"}
     assert all(profile(found[name]) == UNCONFINED for name in unconfined)
 
 
