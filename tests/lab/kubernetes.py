@@ -34,11 +34,12 @@ class Cluster:
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
 
-    def request(self, method: str, path: str, item: dict[str, Any]) -> None:
+    def request(self, method: str, path: str, item: dict[str, Any]) -> str:
         token = ["-H", "Authorization: Bearer a-token"]
         command = ["curl", "-sSkf", "-X", method, *token, "-d", "@-", f"{API}{path}"]
         done = self.lab.node("n1").exec(command, stdin=json.dumps(item))
         assert done.returncode == 0, done.stderr
+        return done.stdout
 
     def add_pod(self, node: str, name: str, app: str, ports: Sequence[Any] = ()) -> Pod:
         self.request("POST", PODS, pod_object(node, name, app))

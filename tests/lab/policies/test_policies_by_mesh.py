@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.kubernetes import Cluster, cluster_with_npc, passes
+from tests.lab.kubernetes import PODS, Cluster, cluster_with_npc, passes
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
 from weave_model.prefix import Prefix
@@ -51,7 +52,8 @@ def test_node_cannot_label_a_pod_of_another_node(kubernetes: Cluster) -> None:
     liar = kubernetes.lab.node("n3")
     liar.kill("npc")
 
-    publish(liar, stranger, accomplice)
+    listed = json.loads(kubernetes.request("GET", PODS, {}))
+    publish(liar, int(listed["metadata"]["resourceVersion"]), stranger, accomplice)
 
     wait_until(lambda: passes(accomplice, database))
     assert not passes(stranger, database)
@@ -61,13 +63,13 @@ def test_node_cannot_label_a_pod_of_another_node(kubernetes: Cluster) -> None:
     wait_until(lambda: not passes(accomplice, database))
 
 
-def publish(node: Node, *pods: Pod) -> None:
+def publish(node: Node, version: int, *pods: Pod) -> None:
     """Publishes pods in the name of a node, with a label that the policy allows."""
     claimed = [
         facts.Pod(facts.PodKey("default", pod.name), {"app": "web"}, (Prefix.parse(pod.address),))
         for pod in pods
     ]
-    document, _ = pod_documents.write(Head(node.name), claimed)
+    document, _ = pod_documents.write(Head(node.name, version), claimed)
     done = node.exec([sys.executable, "-c", PUBLISH, document.hex()])
     assert done.returncode == 0, done.stderr
 
