@@ -60,7 +60,7 @@ class Removal:
         await self._delete(f"{self._core}/pods/{test}")
         await self._delete(f"{self._apps}/daemonsets/{test}")
         await self._delete(f"{self._apps}/statefulsets/{viewer}")
-        # The pods of a node that is down never end.
+        # This polls a server, so there is no event. The pods of a node that is down never end.
         with suppress(TimeoutError):
             async with asyncio.timeout(_OWN_PODS_S):
                 for app in (test, viewer):
@@ -97,7 +97,7 @@ class Removal:
                         cleaners = await self._api.request("GET", self._cleaners)
                         found = cleanup.unclean(cleaners, pods)
                         left = left if found is None else found
-                        # Kubernetes creates about 20 pods a second, so many nodes take long.
+                        # Kubernetes limits the rate of new pods, so many nodes take long.
                         if (clean := sum(map(cleanup.is_clean, pods))) > best:
                             best = clean
                             patience.reschedule(now() + PATIENCE_S)
