@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime as dt
 from collections.abc import Iterable, Iterator, Sequence
 
-from weave_model.text import printable as printable  # noqa: PLC0414
+from weave_model.text import printable as printable  # noqa: PLC0414 - exported again
 
 _LABEL_WIDTH = 15
 

@@ -92,6 +92,7 @@ class FakeServices:
     stage: Stage = field(default_factory=Stage)
 
     def __post_init__(self) -> None:
+        # A fake implements only the calls that tests need.
         self.ipam, self.router, self.npc = FakeIpam(), FakeRouter(), FakeNpc()  # type: ignore[abstract]
         self.ipam_client = IpamClient(self._channel("ipam", self.ipam))
         self.router_client = RouterClient(self._channel("router", self.router))

@@ -63,6 +63,7 @@ class IpamNode:
         self.name = peer.name
         self.directory = directory
         self.gossip = FakeGossip(config.gossip_path, peer, coordinated)
+        # A fake implements only the calls that tests need.
         self.router = FakeRouter()  # type: ignore[abstract]
         self.channel = connect(config.socket_path)
         self.stub = ipam_pb2_grpc.IpamStub(self.channel)

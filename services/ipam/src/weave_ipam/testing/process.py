@@ -31,6 +31,7 @@ class IpamProcess:
 
     def __init__(self, directory: Path, *options: str) -> None:
         self.directory = directory
+        # A fake implements only the calls that tests need.
         self._router = FakeRouter().server(directory / "router" / "api.sock")  # type: ignore[abstract]
         self._gossip = FakeGossip(
             directory / "gossip" / "api.sock", Mesh().add(NAME), Coordinated()
