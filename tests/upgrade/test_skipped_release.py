@@ -1,4 +1,4 @@
-"""A manifest of the working tree meets a cluster of 0.3.0, so it skips 0.4.0."""
+"""The working tree meets a cluster or a host of 0.3.0, so its upgrade skips 0.4.0."""
 
 import os
 import time
@@ -9,6 +9,8 @@ import pytest
 from scripts.former_releases import LAST_RELEASE, resolve
 from tests.lab.install.test_uninstall import differences, dump
 from tests.lab.policies.test_policies_and_nodes import pings
+from tests.plain_host.hosts import hosts
+from tests.plain_host.test_launch import PIDS, STATE
 from tests.upgrade import releases
 from tests.upgrade.mixed_lab import Scenario, mixed_lab
 from tests.waiting import wait_until
@@ -114,3 +116,18 @@ def test_state_of_an_old_release_opens_when_all_its_agents_have_stopped(mixed, o
     apply(mixed, old, [n3])
     apply(mixed, releases.WORKING_TREE, [n1])
     wait_until(lambda: "n3 (0.3.0)" in status(n1))
+
+
+@pytest.mark.nightly
+def test_launch_leaves_the_units_of_an_old_release_alone(old):
+    last = releases.built(resolve(LAST_RELEASE))
+    with hosts(f"up-{os.getpid()}-host", 1) as (host,):
+        host.boot()
+        host.sh(f"{old.python} -I -m weave_cli launch; weave prime")
+        state = f"{STATE}; {PIDS}; cat /etc/systemd/system/weave@.service /var/lib/weave/launch/*"
+        before = host.sh(state)
+
+        assert "Upgrade all hosts to 0.4.0 first" in host.refused("weave launch")
+
+        assert host.sh(state) == before
+        host.sh(f"{last.python} -I -m weave_cli launch; weave launch; weave prime")

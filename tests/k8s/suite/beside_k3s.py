@@ -52,11 +52,11 @@ def test_install_and_uninstall_change_nothing(k3s):
         assert CAUSE in next(line for line in text.splitlines() if line.startswith(f"{node.name}:"))
     assert not any(map(is_ready, agents(cluster)))
     assert restarts(cluster) == 0
-    assert snapshot(cluster) ^ before == set()
+    assert not (changed := snapshot(cluster) ^ before), "\n".join(sorted(changed))
 
     cluster.helm("uninstall", "weave-net", "--wait")
 
-    assert snapshot(cluster) ^ before == set()
+    assert not (changed := snapshot(cluster) ^ before), "\n".join(sorted(changed))
     assert [n.exec("find", "/var/lib/weave", "-mindepth", "1") for n in cluster.nodes] == ["", ""]
     assert failures(cluster, old[:2], old, "fetch") == []
 
