@@ -43,7 +43,13 @@ def test_secret_with_only_a_byte_order_mark_is_refused(tmp_path, name):
 
 
 @pytest.mark.parametrize(
-    ("form", "cause"), [("\ufeff{}", "byte order mark"), ("{} \n", "white space"), ("{}\r\n", None)]
+    ("form", "cause"),
+    [
+        ("\ufeff{}", "byte order mark"),
+        ("{} \n", "white space"),
+        ("{}\r\n", None),
+        ("{}\nsecond line", None),
+    ],
 )
 def test_invisible_characters_of_a_secret_get_a_warning(tmp_path, form, cause):
     secret = "a long secret of many words"

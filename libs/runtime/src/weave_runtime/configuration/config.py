@@ -114,11 +114,11 @@ def _with_warnings(config: C, environ: Mapping[str, str]) -> C:
     texts = list(variables.warnings(environ))
     # To remove these characters would change existing keys.
     texts += [
-        f"option {item.label}: it has white space at an end, or an invisible character such as a"
-        " byte order mark, which is part of the secret: all peers need the same"
+        f"option {item.label}: it has white space or an invisible character such as a byte order"
+        " mark at an end, which is part of the secret: all peers need the same"
         for item in _options(type(config))
         if item.spec.secret and (secret := getattr(config, item.name))
-        if secret != secret.strip() or not secret.isprintable()
+        if secret != secret.strip() or not secret[0].isprintable()
     ]
     loaded: Any = config
     return typing.cast(C, dataclasses.replace(loaded, notes=tuple(texts)))
