@@ -7,8 +7,8 @@ import pytest
 
 from tests.sim_paths.cluster import Cluster
 from weave_router.core.encryption import Stage, stage
-from weave_router.core.paths import peer_paths
-from weave_router.core.paths.peer_paths import PeerPaths
+from weave_router.core.paths import path_builder, peer_stages
+from weave_router.core.paths.peer_stages import PeerStages
 from weave_router.core.planner.peer_path import Transport, WireGuard
 from weave_router.core.rules.closed_ports import ALL_PORTS
 
@@ -26,19 +26,19 @@ def ignores_headers(*args, **options):
 
 # What is replaced, the invariant that fails, and the first seed to try.
 FAULTS = {
-    "plaintext to a peer in mode on": ((peer_paths, "stage", never_holds), "which is on", 14),
+    "plaintext to a peer in mode on": ((peer_stages, "stage", never_holds), "which is on", 14),
     "established before an encrypted probe": (
-        (PeerPaths, "_lacks_encrypted_probe", lambda *_: False),
+        (PeerStages, "lacks_encrypted_probe", lambda *_: False),
         "without an encrypted probe",
         1,
     ),
     "sleeve gets packets before their headers": (
-        (peer_paths, "WireGuard", ignores_headers),
+        (path_builder, "WireGuard", ignores_headers),
         "lacks the headers",
         1,
     ),
     "a late document brings plaintext back": (
-        (peer_paths, "is_outdated", lambda *_: False),
+        (peer_stages, "is_outdated", lambda *_: False),
         "again",
         5,
     ),

@@ -41,9 +41,9 @@ def play(router, verdict=None, route=None):
     """Sets the results of the probes, which this router does not send."""
     paths = router.node.paths
     if verdict:
-        paths.verdicts = {**paths.verdicts, PEER: verdict}
+        paths._probing.verdicts = {**paths.verdicts, PEER: verdict}
     if route:
-        paths._routes = {PEER: route}
+        paths._routing.routes = {PEER: route}
     poll(router)
 
 

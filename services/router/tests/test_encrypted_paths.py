@@ -25,7 +25,7 @@ from weave_model.prefix import Prefix
 from weave_router.checks.tunnel_check import outer_ports
 from weave_router.core.changes.diff import Add, Change, Operation
 from weave_router.core.encryption import Mode, Offer, Stage
-from weave_router.core.paths import peer_paths
+from weave_router.core.paths import device_requests
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.rules.closed_ports import TUNNEL_PORT, WIREGUARD_PORTS
 from weave_router.core.state import FdbEntry
@@ -304,7 +304,7 @@ async def test_strict_node_is_ready_when_the_other_nodes_have_answered(world: Wo
 async def test_strict_node_does_not_wait_forever(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(peer_paths, "_OPEN_S", 0)
+    monkeypatch.setattr(device_requests, "_OPEN_S", 0)
     async with world.router(encryption=Mode.ON) as router:
         router.node.mesh.present = frozenset({PEER})
         tell_endpoint(router, Mode.ON)

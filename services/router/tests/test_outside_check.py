@@ -25,7 +25,7 @@ PEERS = [
 def bench() -> PlayedBench:
     node = Node(Settings(ipalloc_range=(V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
     node.mesh.learn_peers(PEERS)
-    node.paths.verdicts = dict.fromkeys(NAMES[1:4], Verdict(State.UP))
+    node.paths._probing.verdicts = dict.fromkeys(NAMES[1:4], Verdict(State.UP))
     return PlayedBench(node)
 
 

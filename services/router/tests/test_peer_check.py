@@ -89,7 +89,7 @@ class Rig:
 def rig() -> Rig:
     node = Node(Settings(ipalloc_range=(V4,)), OwnPeer(SELF, overlay=(Prefix.parse("10.32.0.1"),)))
     peers = NAMES[1:4]
-    node.paths.verdicts = dict.fromkeys(peers, Verdict(State.UP))
+    node.paths._probing.verdicts = dict.fromkeys(peers, Verdict(State.UP))
     node.mesh.endpoints = {
         peer: Endpoint((Prefix.parse(f"10.40.0.{number}"),), 1450)
         for number, peer in enumerate(peers, 1)

@@ -94,7 +94,7 @@ async def test_peer_stays_encrypted_without_proof_of_its_addresses(
             mesh.peers = (Peer(PEER, (UNDERLAY, Prefix.parse("10.32.0.2"))),)
         elif fault == "claimed address":
             mesh.peers = Peer(PEER, (UNDERLAY, second)), Peer(NAMES[2], (second,))
-            router.node.paths.verdicts = {NAMES[2]: Verdict(State.UP)}
+            router.node.paths._probing.verdicts = {NAMES[2]: Verdict(State.UP)}
         tell(router, state=State.UNKNOWN if fault == "no answer yet" else State.UP)
         await eventually(lambda: router.node.paths.own.has_session(PEER))
         await router.reconciler.settled()

@@ -19,7 +19,7 @@ from services.router.tests.encryption import (
 from services.router.tests.router_world import World
 from weave_router.core.encryption import Mode
 from weave_router.core.key_change import Progress
-from weave_router.core.paths import own_encryption, peer_paths
+from weave_router.core.paths import device_requests, own_encryption
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_runtime.testing.waiting import eventually
@@ -28,7 +28,7 @@ from weave_runtime.testing.waiting import eventually
 async def test_module_is_used_as_soon_as_it_is_loaded(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(peer_paths, "_ASK_S", 0.0)
+    monkeypatch.setattr(device_requests, "_ASK_S", 0.0)
     world.kernel.wireguard.is_possible = False
     async with world.router(encryption=Mode.ON) as router:
         world.kernel.wireguard.is_possible = True
@@ -83,7 +83,7 @@ async def test_node_is_not_ready_while_its_packets_enter_a_dead_device(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(own_encryption, "PATIENCE_S", 3600.0)
-    monkeypatch.setattr(peer_paths, "_IDLE_S", 3600.0)
+    monkeypatch.setattr(device_requests, "_IDLE_S", 3600.0)
     await leave_a_device(world, Mode.PERMISSIVE)
     world.kernel.wireguard.fault = "no process"
 

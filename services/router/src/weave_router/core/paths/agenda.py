@@ -13,7 +13,7 @@ To visit a peer needlessly changes nothing. So now and then all peers are visite
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from operator import attrgetter
 from typing import TypeVar
@@ -22,7 +22,7 @@ from weave_model.peer import PeerName
 from weave_router.core.changes.keys import changed
 from weave_router.core.paths.facts import Facts
 from weave_router.core.paths.own_encryption import Device, OwnEncryption
-from weave_router.core.planner.inputs import Peer
+from weave_router.core.planner.inputs import Options, Peer
 from weave_router.core.planner.routes import blocks_by_owner
 
 # The time between two visits of all peers: at least this, and this for each peer.
@@ -33,11 +33,35 @@ _T = TypeVar("_T")
 
 @dataclass(slots=True)
 class Visit:
-    """The peers that one decision looks at."""
+    """The peers that one decision looks at, and the inputs that all its steps share."""
 
-    peers: dict[PeerName, Peer]
-    # Their names, and those of the peers that are gone. None: there are no others.
+    facts: Facts
+    options: Options
+    own: OwnEncryption
+    now: float
+    # While a peer is `on` and is to stay so, no relayed packet may leave as plaintext.
+    is_strict: bool
+    # All peers, sorted by name.
+    known: Mapping[PeerName, Peer]
+    # The names of the visited peers, and of those that are gone. None: there are no others.
     names: set[PeerName] | None
+    # The visited peers, sorted by name.
+    peers: Mapping[PeerName, Peer] = field(init=False)
+    # The steps add the peers that the next decision must visit, too.
+    again: set[PeerName] = field(default_factory=set)
+
+    def __post_init__(self) -> None:
+        self.peers = self.known if self.names is None else self._in_order(self.names)
+
+    def include(self, more: set[PeerName]) -> None:
+        """The remaining steps also visit these peers."""
+        if self.names is not None and not more <= self.names:
+            self.names = self.names | more
+            self.peers = self._in_order(self.names)
+
+    def repeat_changed(self, old: Mapping[PeerName, _T], new: Mapping[PeerName, _T]) -> None:
+        """The next decision visits a peer again if this one has changed its value."""
+        self.again.update(name for name in self.peers if old.get(name) != new.get(name))
 
     def merged(self, old: Mapping[PeerName, _T], new: Mapping[PeerName, _T]) -> dict[PeerName, _T]:
         """The new values of the visited peers, and the old ones of all others."""
@@ -51,6 +75,9 @@ class Visit:
     def others(self, names: set[PeerName]) -> set[PeerName]:
         """Those of these peers that are not visited."""
         return set() if self.names is None else names - self.names
+
+    def _in_order(self, names: set[PeerName]) -> dict[PeerName, Peer]:
+        return {name: self.known[name] for name in sorted(names) if name in self.known}
 
 
 class Agenda:

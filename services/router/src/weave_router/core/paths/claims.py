@@ -14,9 +14,39 @@ from collections.abc import Collection, Iterable, Mapping
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
+from weave_router.core.paths.agenda import Visit
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
-from weave_router.core.planner.inputs import Peer
+from weave_router.core.planner.inputs import Options, Peer
+from weave_router.core.planner.peer_path import PeerPath
+from weave_router.core.trust import covers
+
+
+class Claims:
+    """Keeps the addresses that several peers claim, and their owners."""
+
+    def __init__(self) -> None:
+        self.owners: Mapping[Prefix, PeerName] = {}
+        self._claimed: Mapping[Prefix, Collection[PeerName]] = {}
+
+    def find(self, visit: Visit) -> None:
+        """Finds the claimed addresses. The visit gains all their claimants."""
+        self._claimed = claimants(visit.options.name, visit.known.values())
+        visit.include(set().union(*self._claimed.values()))
+
+    def decide(
+        self, visit: Visit, verdicts: Mapping[PeerName, Verdict], paths: Mapping[PeerName, PeerPath]
+    ) -> None:
+        """Renews `owners`. The `paths` are those of the last decision."""
+        paths = paths if self._claimed else {}
+        held = {a: name for name, path in paths.items() for a in path.underlay} | {**self.owners}
+        self.owners = settle(self._claimed, verdicts, visit.facts.present, held)
+        visit.again.update(*self._claimed.values())
+
+    def owned(self, options: Options, peer: Peer) -> tuple[Prefix, ...]:
+        """A peer could claim the address of a pod or of another peer, and get its packets."""
+        own = (a for a in peer.underlay if self.owners.get(a, peer.name) == peer.name)
+        return tuple(a for a in own if not covers(options.universes, [a]))
 
 
 def claimants(own: PeerName, peers: Iterable[Peer]) -> dict[Prefix, list[PeerName]]:

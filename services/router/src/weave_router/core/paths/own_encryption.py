@@ -67,7 +67,7 @@ _NO_DEVICE = Device(Found(b"", frozenset()), {})
 
 @dataclass(slots=True)
 class OwnEncryption:
-    """Only `PeerPaths` changes it."""
+    """Only `PeerPaths` and its `DeviceRequests` change it."""
 
     # The option of this process, and the last one that became a choice. The option is the mode of
     # the first start. Another option at a later start is a new choice.
