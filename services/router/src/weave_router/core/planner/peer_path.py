@@ -111,6 +111,8 @@ class Health:
     is_encrypted: bool = False
     is_trusted: bool = False
     not_encrypted: Reason | None = None
+    # One of the two nodes is behind NAT, or both are, and not behind the same gateway.
+    is_across_nat: bool = False
 
     @property
     def error(self) -> str:
