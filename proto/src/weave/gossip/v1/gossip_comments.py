@@ -26,6 +26,7 @@ COMMENTS = {
     (4, 9, 2, 11): ' The build that the peer runs, as its `weave --version` prints it.\n',
     (4, 9, 2, 12): " The ExternalIPs of the peer's Node, at most one per family. Behind one-to-one NAT only these\n reach it. Empty unless the mesh requires a secret.\n",
     (4, 9, 2, 13): ' The IP address at the far end of the latest link to this peer. It may be that of a gateway.\n Empty if there was no link since gossip started, or if the mesh requires no secret.\n',
+    (4, 9, 2, 14): " The InternalIPs of the peer's Node, as the API server has them. Empty on a plain host.\n",
     (4, 24, 2, 1): ' Of WireGuard on the peer and on this node: 6785 or 6786.\n',
     (4, 24, 2, 2): ' Returns only a connection that exists.\n',
     (4, 24, 2, 3): ' The caller has found an open UDP port of the peer. So an existing connection ends.\n',

@@ -312,6 +312,7 @@ class Peer(_message.Message):
     SOFTWARE_VERSION_FIELD_NUMBER: _builtins.int
     EXTERNAL_ADDRESSES_FIELD_NUMBER: _builtins.int
     LINK_ADDRESS_FIELD_NUMBER: _builtins.int
+    NODE_ADDRESSES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     nickname: _builtins.str
     self: _builtins.bool
@@ -348,6 +349,10 @@ class Peer(_message.Message):
         reach it. Empty unless the mesh requires a secret.
         """
 
+    @_builtins.property
+    def node_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The InternalIPs of the peer's Node, as the API server has them. Empty on a plain host."""
+
     def __init__(
         self_,  # pyright: ignore[reportSelfClsParameterName]
         *,
@@ -365,10 +370,11 @@ class Peer(_message.Message):
         software_version: _builtins.str = ...,
         external_addresses: _abc.Iterable[_builtins.str] | None = ...,
         link_address: _builtins.str = ...,
+        node_addresses: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "external_addresses", b"external_addresses", "features", b"features", "incarnation", b"incarnation", "link_address", b"link_address", "name", b"name", "nickname", b"nickname", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["collision", b"collision", "departed", b"departed", "external_addresses", b"external_addresses", "features", b"features", "incarnation", b"incarnation", "link_address", b"link_address", "name", b"name", "nickname", b"nickname", "node_addresses", b"node_addresses", "node_uid", b"node_uid", "reachable", b"reachable", "self", b"self", "software_version", b"software_version", "underlay_addresses", b"underlay_addresses", "universes", b"universes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

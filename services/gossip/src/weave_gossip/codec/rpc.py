@@ -92,6 +92,7 @@ def peer_to_proto(peer: PeerView) -> gossip_pb2.Peer:
         software_version=peer.software_version,
         external_addresses=peer.external_addresses,
         link_address=peer.link_address,
+        node_addresses=peer.node_addresses,
     )
 
 

@@ -32,6 +32,7 @@ class PeerView:
     # Set by the shell, see nat.py.
     external_addresses: tuple[str, ...] = ()
     link_address: str = ""
+    node_addresses: tuple[str, ...] = ()
     # That of its Kubernetes cluster, see one_cluster.py.
     cluster_uid: str = ""
 

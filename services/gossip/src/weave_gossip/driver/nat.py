@@ -19,21 +19,24 @@ _MAX_LINKED = 8192
 
 
 class NatAddresses:
-    """The ExternalIPs of the Nodes, and the far end of the latest link to each peer."""
+    """The addresses of the Nodes, and the far end of the latest link to each peer."""
 
     def __init__(self, *, is_protected: bool) -> None:
         self._is_protected = is_protected
         self._by_node: dict[str, tuple[str, ...]] = {}
+        self._internal: dict[str, tuple[str, ...]] = {}
         self._by_host: dict[str, NodeFacts] = {}
         self._names: dict[str, str] = {}
         self._linked: dict[PeerName, str] = {}
 
     def set_nodes(self, nodes: Iterable[NodeFacts]) -> None:
         """Replaces the Nodes."""
-        nodes = list(nodes) if self._is_protected else []
+        nodes = list(nodes)
+        self._internal = {node.name: node.addresses for node in nodes}
+        self._names = {node.uid: node.name for node in nodes if node.uid}
+        nodes = nodes if self._is_protected else []
         self._by_node = _external_addresses(nodes)
         self._by_host = {host: node for node in nodes for host in node.addresses}
-        self._names = {node.uid: node.name for node in nodes if node.uid}
 
     def linked(self, peer: PeerName, host: str) -> None:
         """A link to the peer came up, with `host` at its far end."""
@@ -52,15 +55,23 @@ class NatAddresses:
 
     def external(self, peer: PeerView) -> tuple[str, ...]:
         """The ExternalIPs of a peer's Node."""
-        return self._by_node.get(self._names.get(peer.node_uid, peer.nickname), ())
+        return self._by_node.get(self._node_of(peer), ())
+
+    def internal(self, peer: PeerView) -> tuple[str, ...]:
+        """The InternalIPs of a peer's Node."""
+        return self._internal.get(self._node_of(peer), ())
 
     def described(self, peer: PeerView) -> PeerView:
-        """The peer with its external addresses and that of its link."""
+        """The peer with the addresses of its Node and that of its link."""
         return replace(
             peer,
             external_addresses=self.external(peer),
             link_address=self._linked.get(peer.name, ""),
+            node_addresses=self.internal(peer),
         )
+
+    def _node_of(self, peer: PeerView) -> str:
+        return self._names.get(peer.node_uid, peer.nickname)
 
 
 def path_hosts(peer: PeerView, own: Sequence[str]) -> list[str]:

@@ -94,7 +94,8 @@ class Views:
         """The cluster has exactly these Nodes."""
         self.nat.set_nodes(nodes)
         for peer in list(self.peers.items.values()):
-            if peer.external_addresses != self.nat.external(peer):
+            known = peer.node_addresses, peer.external_addresses
+            if known != (self.nat.internal(peer), self.nat.external(peer)):
                 self.peer_changed(peer)
 
     def linked(self, name: PeerName, host: str) -> None:
