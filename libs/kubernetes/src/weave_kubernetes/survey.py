@@ -30,6 +30,10 @@ SYSTEM = "/api/v1/namespaces/kube-system"
 SERVERS = "node-role.kubernetes.io/control-plane"
 SERVER_NODES = with_query(NODES, {"labelSelector": SERVERS})
 SERVICE_CIDRS = "/apis/networking.k8s.io/v1/servicecidrs"
+# The agents may list Services, but not get one.
+_API_SERVICE = with_query(
+    "/api/v1/namespaces/default/services", {"fieldSelector": "metadata.name=kubernetes"}
+)
 _FORBIDDEN, _NOT_FOUND = 403, 404
 # Servers have the same settings, so a few of them are enough.
 _FEW = 5
@@ -61,6 +65,8 @@ class Survey:
     has_run: bool = False
     # How many Nodes were read.
     nodes: int = 0
+    # The ports behind the Service `kubernetes`.
+    api_ports: tuple[int, ...] = ()
 
     def add_node(self, item: Object) -> None:
         """Takes a Node. k3s and RKE2 keep the arguments of a server in an annotation."""
@@ -140,6 +146,9 @@ async def read_survey(api: ApiClient, node: str, ranges: Iterable[Prefix] = ()) 
     else:
         # A list that begins again shows some Nodes twice.
         survey.nodes = len((await api.list_as(NODES, survey.add_node))[0])
+    for item in await _some(api, _API_SERVICE, 1, may_be_stale=may_be_stale):
+        ports = (_at(each, "targetPort") for each in _at(item, "spec", "ports") or ())
+        survey.api_ports = tuple(port for port in ports if isinstance(port, int))
     cidrs = survey.service_cidrs
     if not cidrs or any(cidr.contains(each) for cidr in cidrs for each in ranges):
         for item in await _some(api, "/api/v1/services", _MANY):

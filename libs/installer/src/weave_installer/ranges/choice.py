@@ -9,7 +9,7 @@ from weave_model.errors import StartError
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix, intersect, overlap, subtract
 from weave_model.usable import DEFAULT_RANGE, parse_range
-from weave_runtime.filesystem.cluster_ranges import ClusterRanges, Mismatch
+from weave_runtime.filesystem.cluster_ranges import USUAL_API_PORT, ClusterRanges, Mismatch
 
 _OTHERS = ("10.48.0.0/12", "10.244.0.0/16", "172.24.0.0/14", "100.80.0.0/12")
 DEFAULTS = (DEFAULT_RANGE, *map(Prefix.parse, (*_OTHERS, "fd00:32::/48", "fd57:32::/48")))
@@ -79,7 +79,8 @@ def compare(
             "They are on another network: create them again"
         )
         warnings.append(("pod-outside-range", text))
-    return ClusterRanges(ranges, services, tuple(warnings))
+    api_ports = survey.api_ports or (USUAL_API_PORT,)
+    return ClusterRanges(ranges, services, tuple(warnings), api_ports=api_ports)
 
 
 def contradicts(recorded: Collection[Prefix], used: Collection[Prefix]) -> bool:

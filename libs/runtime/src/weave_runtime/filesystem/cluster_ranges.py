@@ -22,6 +22,7 @@ from weave_runtime.tasks.pulse import pulse
 # gossip starts at the same time.
 _RETRY_S = 0.1
 _FOLLOW_S = 5.0
+USUAL_API_PORT = 6443
 
 log = logging.getLogger(__name__)
 
@@ -59,6 +60,8 @@ class ClusterRanges:
     old_pods: tuple[tuple[str, Prefix], ...] = ()
     # Node and address of some pods of this install. Only a node without a ring has them.
     served_pods: tuple[tuple[str, Prefix], ...] = ()
+    # The TCP ports at which the API servers listen.
+    api_ports: tuple[int, ...] = (USUAL_API_PORT,)
 
     @property
     def unusable(self) -> tuple[Prefix, ...]:
@@ -87,6 +90,8 @@ def write(run_dir: Path, ranges: ClusterRanges) -> None:
             content |= {"reserved": ranges.reserved, "old_pods": ranges.old_pods}
         if ranges.served_pods:
             content["served_pods"] = ranges.served_pods
+        if ranges.api_ports != (USUAL_API_PORT,):
+            content["api_ports"] = ranges.api_ports
         replace_file(path(run_dir), json.dumps(content, default=str).encode(), 0o644)
 
 
@@ -101,6 +106,7 @@ def read(run_dir: Path) -> ClusterRanges:
             tuple(map(Prefix.parse, content.get("reserved", ()))),
             tuple((name, Prefix.parse(held)) for name, held in content.get("old_pods", ())),
             tuple((node, Prefix.parse(held)) for node, held in content.get("served_pods", ())),
+            tuple(map(int, content.get("api_ports", (USUAL_API_PORT,)))),
         )
     except OSError, ValueError, KeyError, TypeError, AttributeError:
         return ClusterRanges()
