@@ -39,10 +39,12 @@ from weave_router.features.limits.feature import Limits
 from weave_router.features.limits.watch import open_alarm
 from weave_router.features.migration.feature import Migration
 from weave_router.features.multicast.feature import Multicast
+from weave_router.features.node_addresses.feature import NodeAddresses
 from weave_router.features.taken_ports.feature import TakenPorts
 from weave_router.features.too_big.feature import TooBigErrors
 from weave_router.features.too_big.kernel import open_errors
 from weave_router.kernel.event_source import Concern
+from weave_router.kernel.firewall.features import lacking
 from weave_router.kernel.firewall.nftables import Nftables
 from weave_router.kernel.linux import LinuxKernel
 from weave_router.kernel.pods.lone_pods import warn_of_lone_pods
@@ -96,6 +98,7 @@ def features(
         TooBigErrors(router, open_errors(nft) if nft else None),
         DeletedPods(router),
         TakenPorts(router),
+        NodeAddresses(router, partial(lacking, nft) if nft else lambda _: []),
     ]
 
 
@@ -249,7 +252,7 @@ def _find_paths(
         router.driver.refresh()
 
     def on_reaches(found: Mapping[PeerName, Reach]) -> None:
-        node.mesh.learn_reaches(found)
+        node.learn_reaches(found)
         router.driver.refresh()
 
     bind = partial(TrialSocket, has_ipv6=node.host.has_ipv6)

@@ -18,6 +18,7 @@ COMMENTS = {
     (4, 0, 2, 14): ' The node takes VXLAN at UDP 6783, keeps its pods away from that port of other nodes, and answers\n trials of ports (docs/adr/0020). It is always set, and only 0.4.0 reads it.\n',
     (4, 0, 2, 15): ' Further addresses of the node in networks without masquerade, such as virtual IPs. Packets of\n pods to them are masqueraded. 4 or 16 bytes each; only the first 64 count.\n',
     (4, 0, 2, 16): ' The node refuses packets with a TTL of 30 or less at the ports of the mesh. When all nodes do,\n pods may send such packets to these ports of any other host.\n',
+    (4, 0, 2, 17): ' The node sends connections to the InternalIP of some peer through the tunnel. So all nodes\n accept, answer and relay such packets (docs/adr/0037).\n',
     (4, 1): ' The peers that may send unencrypted packets to a node although it encrypts (docs/adr/0020).\n',
     (4, 1, 3, 0, 2, 0): ' 4 or 16 bytes.\n',
     (4, 1, 2, 0): ' At most 64.\n',

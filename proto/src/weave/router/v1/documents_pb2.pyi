@@ -61,6 +61,7 @@ class Endpoint(_message.Message):
     SPARE_PORT_FIELD_NUMBER: _builtins.int
     ALIASES_FIELD_NUMBER: _builtins.int
     CHECKS_TTL_FIELD_NUMBER: _builtins.int
+    TUNNELS_NODES_FIELD_NUMBER: _builtins.int
     tunnel_mac: _builtins.bytes
     """6 bytes: the address of this node's VXLAN devices."""
     mtu: _builtins.int
@@ -87,6 +88,10 @@ class Endpoint(_message.Message):
     checks_ttl: _builtins.bool
     """The node refuses packets with a TTL of 30 or less at the ports of the mesh. When all nodes do,
     pods may send such packets to these ports of any other host.
+    """
+    tunnels_nodes: _builtins.bool
+    """The node sends connections to the InternalIP of some peer through the tunnel. So all nodes
+    accept, answer and relay such packets (docs/adr/0037).
     """
     @_builtins.property
     def overlay_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
@@ -132,10 +137,11 @@ class Endpoint(_message.Message):
         spare_port: _builtins.bool = ...,
         aliases: _abc.Iterable[_builtins.bytes] | None = ...,
         checks_ttl: _builtins.bool = ...,
+        tunnels_nodes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["encryption_choice", b"encryption_choice", "trust", b"trust"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "checks_ttl", b"checks_ttl", "direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aliases", b"aliases", "checks_ttl", b"checks_ttl", "direct", b"direct", "encryption", b"encryption", "encryption_choice", b"encryption_choice", "key_round", b"key_round", "mtu", b"mtu", "next_wireguard_key", b"next_wireguard_key", "overlay_addresses", b"overlay_addresses", "secret_ids", b"secret_ids", "sends_clear", b"sends_clear", "spare_port", b"spare_port", "trust", b"trust", "tunnel_mac", b"tunnel_mac", "tunnels_nodes", b"tunnels_nodes", "uses_next_key", b"uses_next_key", "wireguard_key", b"wireguard_key", "without_ipv6", b"without_ipv6"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

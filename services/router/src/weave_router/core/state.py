@@ -27,8 +27,10 @@ EGRESS_SETS = "egress"
 EGRESS_PROTOCOL = 85
 # The table of `planner.detours`, and the value of the bits EGRESS_MASK that selects it.
 DETOUR_TABLE, DETOUR_MARK = EGRESS_TABLES.stop, 0x01000000
-# The routes in all these have EGRESS_PROTOCOL.
-MARKED_TABLES = range(EGRESS_TABLES.start, DETOUR_TABLE + 1)
+# The table of `planner.relayed_ends`, and those of the feature `node_addresses`.
+RELAY_TABLE, NODE_TABLE, LAST_RESORT_TABLE = range(DETOUR_TABLE + 1, DETOUR_TABLE + 4)
+# The routes in all these have EGRESS_PROTOCOL. The router reads them only while a rule needs them.
+MARKED_TABLES = range(EGRESS_TABLES.start, LAST_RESORT_TABLE + 1)
 # The routing rules of the mode `on` have this preference, or jump to it. It is after the host's.
 LAST_PREFERENCE = 6_784_000
 # The metric of our routes. The kernel chooses these if none is given (IP6_RT_PRIO_USER).
@@ -185,7 +187,10 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A policy rule of the router: packets to `destination` use `table`."""
+    """A policy rule of the router: packets to `destination` use `table`.
+
+    A rule for RELAY_TABLE leaves out the node's own tunnel packets.
+    """
 
     preference: int
     table: int
@@ -208,6 +213,11 @@ class Rule:
     def is_guard(self) -> bool:
         """Whether it is one of `precedence.guards`."""
         return LAST_PREFERENCE in (self.preference, self.goto)
+
+    @property
+    def is_for_marked_table(self) -> bool:
+        """Whether it has a mark, or leads to one of MARKED_TABLES."""
+        return bool(self.mark) or self.table in MARKED_TABLES
 
     def __str__(self) -> str:
         mark = f" for mark {self.mark:#x}" if self.mark else ""
@@ -356,21 +366,22 @@ class KernelState:
     def has_egress(self) -> bool:
         """Whether sets or policy rules of the option `egress` are there."""
         has_sets = any(name.startswith(EGRESS_SETS) for name in self.sets)
-        return has_sets or any(rule.mark not in (0, DETOUR_MARK) for rule in self.rules)
+        others = DETOUR_TABLE, NODE_TABLE
+        return has_sets or any(rule.mark and rule.table not in others for rule in self.rules)
 
     @property
     def has_marked_routes(self) -> bool:
         """Whether one of MARKED_TABLES is in use."""
-        return self.has_egress or any(rule.mark for rule in self.rules)
+        return self.has_egress or any(rule.is_for_marked_table for rule in self.rules)
 
     def without_egress(self) -> KernelState:
-        """The same without the routes and policy rules of the option `egress`, and of detours."""
+        """The same without MARKED_TABLES and their policy rules."""
         if not self.has_marked_routes:
             return self
         return replace(
             self,
             routes=frozenset(each for each in self.routes if each.table not in MARKED_TABLES),
-            rules=frozenset(each for each in self.rules if not each.mark),
+            rules=frozenset(each for each in self.rules if not each.is_for_marked_table),
         )
 
 

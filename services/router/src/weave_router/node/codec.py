@@ -114,7 +114,11 @@ def read_peer(message: gossip_pb2.Peer) -> Peer:
     external = _read_node_addresses(message.external_addresses, "external_addresses")
     link = _read_node_addresses(message.link_address.split(), "link_address")
     name = read_peer_name(message.name)
-    return Peer(name, own) if set(link) & set(own) else Peer(name, own, link, external)
+    of_node = _read_node_addresses(message.node_addresses, "node_addresses")
+    internal = tuple(address for address in dict.fromkeys(own) if address in of_node)
+    if set(link) & set(own):
+        link = external = ()
+    return Peer(name, own, link, external, internal)
 
 
 def _read_node_addresses(texts: Sequence[str], what: str) -> tuple[Prefix, ...]:
@@ -147,6 +151,7 @@ def write_endpoint(endpoint: Endpoint, tunnel_mac: bytes) -> documents_pb2.Endpo
         # A peer of 0.4.0 uses the port only if it reads this.
         spare_port=True,
         checks_ttl=endpoint.checks_ttl,
+        tunnels_nodes=endpoint.tunnels_nodes,
         aliases=[address.to_bytes() for address in endpoint.aliases],
     )
 
@@ -167,6 +172,7 @@ def read_endpoint(payload: bytes) -> Endpoint:
         sends_clear=message.sends_clear,
         choice=read_choice(message.encryption_choice),
         checks_ttl=message.checks_ttl,
+        tunnels_nodes=message.tunnels_nodes,
         aliases=tuple(map(_read_packed, message.aliases[:MAX_ALIASES])),
     )
 

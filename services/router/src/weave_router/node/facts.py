@@ -27,6 +27,8 @@ class OwnPeer:
     overlay: tuple[Prefix, ...] | None = None
     # The host may connect to pods.
     exposed: bool = True
+    # Its connections to the InternalIP of some peer take the tunnel.
+    tunnels_nodes: bool = False
 
     def learn_name(self, name: PeerName, underlay: tuple[Prefix, ...]) -> bool:
         """Takes the name of this peer and its addresses in the mesh. Returns whether they are
@@ -44,6 +46,10 @@ class OwnPeer:
         """Allows or forbids connections from the host to pods."""
         self.exposed = exposed
 
+    def tunnel_nodes(self, *, is_needed: bool) -> None:
+        """Asks the other nodes to take such connections, or no longer does."""
+        self.tunnels_nodes = is_needed
+
 
 @dataclass(slots=True)
 class HostFacts:
@@ -56,6 +62,8 @@ class HostFacts:
     has_ipv6: bool = True
     # The parts of the ranges that belong to Services.
     services: tuple[Prefix, ...] = ()
+    # The TCP ports of the API server.
+    api_ports: tuple[int, ...] = ()
     # During a migration: the ranges of the old network, and the devices of its routes.
     old_ranges: tuple[Prefix, ...] = ()
     old_devices: frozenset[str] = frozenset()
@@ -83,6 +91,10 @@ class HostFacts:
     def learn_services(self, found: tuple[Prefix, ...]) -> None:
         """Takes the parts of the ranges that belong to Services."""
         self.services = found
+
+    def learn_api_ports(self, found: tuple[int, ...]) -> None:
+        """Takes the TCP ports of the API server."""
+        self.api_ports = found
 
     def learn_ipv6(self, *, is_there: bool) -> None:
         """Takes whether the kernel has IPv6."""

@@ -64,6 +64,7 @@ async def follow_cluster(node: Node, run_dir: Path) -> None:
 
     def learn(found: cluster_ranges.ClusterRanges) -> None:
         node.host.learn_services(found.services)
+        node.host.learn_api_ports(found.api_ports)
         node.problems.tell("cluster", [Problem(kind, text) for kind, text in found.warnings])
         node.problems.tell("old pods", _without_network(node, found.old_pods))
         node.on_change()

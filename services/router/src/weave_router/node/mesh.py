@@ -11,7 +11,7 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_model.ring import RingView
 from weave_router.core import naming
 from weave_router.core.paths.claims import claimants
-from weave_router.core.paths.path_choice import Reach
+from weave_router.core.paths.path_choice import Reach, cut_off
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.shared_keys import MeshSecret
 from weave_router.core.state import FdbEntry
@@ -39,6 +39,8 @@ class Mesh:
     # What the routers of other nodes publish about themselves and about their tunnels.
     endpoints: Mapping[PeerName, Endpoint] = field(default_factory=dict)
     reaches: Mapping[PeerName, Reach] = field(default_factory=dict)
+    # The peers that some of them do not reach.
+    cut_off: frozenset[PeerName] = frozenset()
     # False until gossip has sent the documents of other routers.
     knows_endpoints: bool = False
     # The current one comes first. None: gossip has not told them yet.
@@ -120,7 +122,7 @@ class Mesh:
 
     def learn_reaches(self, told: Mapping[PeerName, Reach]) -> None:
         """Takes what the other routers publish about their tunnels."""
-        self.reaches = told
+        self.reaches, self.cut_off = told, cut_off(told)
 
     def learn_nicknames(self, told: Mapping[PeerName, str]) -> None:
         """Takes the nicknames of the peers. A peer that stays without the

@@ -14,6 +14,7 @@ from weave_router.core.attach.sandbox import GATEWAY
 from weave_router.core.encryption import Mode
 from weave_router.core.mtu import MIN_IPV6_MTU, tunnel_mtu
 from weave_router.core.paths.facts import Facts
+from weave_router.core.paths.path_choice import Reach
 from weave_router.core.paths.peer_paths import PeerPaths
 from weave_router.core.planner.inputs import Endpoint, Inputs, Options, Peer
 from weave_router.core.planner.peer_path import PeerPath
@@ -172,6 +173,13 @@ class Node:
         if (self._aliases, self.mesh.all_check_ttl(self.own.name)) != before:
             self.on_peers()
 
+    def learn_reaches(self, told: Mapping[PeerName, Reach]) -> None:
+        """Takes what the other routers publish about their tunnels."""
+        before = self.mesh.cut_off
+        self.mesh.learn_reaches(told)
+        if self.mesh.cut_off != before and self.paths.own.names:
+            self.on_peers()
+
     @property
     def _aliases(self) -> frozenset[Prefix] | None:
         return self.mesh.aliases if self.settings.non_masquerade_cidrs else None
@@ -264,6 +272,7 @@ class Node:
             sends_clear=self.sends_clear,
             choice=self.paths.applied.stored.choice,
             checks_ttl=True,
+            tunnels_nodes=self.own.tunnels_nodes,
             aliases=self.host.underlay.aliases,
         )
 
@@ -310,6 +319,7 @@ class Node:
             ),
             aliases=self._aliases,
             peers_check_ttl=self.mesh.all_check_ttl(self.own.name),
+            cut_off=self.mesh.cut_off,
             refusing=self.data_path.refusing,
             host_routes=self.host.routes,
             separated=self.separated,

@@ -205,7 +205,7 @@ class Reconciler:
     async def _reconcile(self, known: _Known | None) -> list[Failed]:
         inputs, is_whole = self._inputs(), not self._node.awaits()
         moment, owed, self._owed = self._locks.now, self._owed, set()
-        rest = replace(inputs, paths=None, rings=None)
+        rest = replace(inputs, paths=None, rings=None, cut_off=frozenset())
         if known and ((known.inputs, known.moment) != (rest, moment) or _now() >= known.until):
             known = None
         compare = partial(self._compare, inputs, known.state if known else None)

@@ -128,6 +128,13 @@ def own_reach(verdicts: Mapping[PeerName, Verdict], present: Collection[PeerName
     return Reach(listed, complete=len(listed) == len(exceptions))
 
 
+def cut_off(reaches: Mapping[PeerName, Reach]) -> frozenset[PeerName]:
+    """Returns the peers that some node does not reach."""
+    named = {peer for each in reaches.values() for peer, mtu in each.exceptions.items() if not mtu}
+    # A broken tunnel is broken for both ends, so such a peer stands for those that no list has.
+    return frozenset(named.union(peer for peer, each in reaches.items() if not each.complete))
+
+
 def encrypted_relays(
     reaches: Mapping[PeerName, Reach],
     verdicts: Mapping[PeerName, Verdict],

@@ -12,10 +12,9 @@ from dataclasses import replace
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_router.core import naming
-from weave_router.core.planner import routes
+from weave_router.core.planner import precedence, routes
 from weave_router.core.planner.inputs import Inputs
 from weave_router.core.planner.memo import Memo
-from weave_router.core.planner.overlap import MAIN_PREFERENCE
 from weave_router.core.planner.peer_path import PathKind, PeerPath
 from weave_router.core.state import DETOUR_MARK, DETOUR_TABLE, KernelState, Route, RouteKind, Rule
 
@@ -39,9 +38,8 @@ def planned(
         return frozenset(), frozenset()
     taken = {route.destination for route in wanted}
     wanted |= set(_left_out(set(routes.host_networks(inputs, universe)) - taken))
-    return wanted, frozenset(
-        [Rule(_preference(inputs, found), DETOUR_TABLE, universe, DETOUR_MARK)]
-    )
+    preference = precedence.before_own_routes(Family.IPV4, inputs, found)
+    return wanted, frozenset([Rule(preference, DETOUR_TABLE, universe, DETOUR_MARK)])
 
 
 def _routes_to(name: PeerName, path: PeerPath, blocks: Sequence[Prefix] | None) -> Iterable[Route]:
@@ -59,13 +57,3 @@ def _routes_to(name: PeerName, path: PeerPath, blocks: Sequence[Prefix] | None) 
 
 def _left_out(networks: Iterable[Prefix]) -> Iterator[Route]:
     return (Route(n, RouteKind.THROW, DETOUR_TABLE) for n in networks if n.family is Family.IPV4)
-
-
-def _preference(inputs: Inputs, found: KernelState) -> int:
-    """The rule comes just before those of `precedence`.
-
-    It is as late as possible, because `ip rule add` without a preference goes before all others.
-    """
-    if Family.IPV4 in inputs.separated:
-        return 0
-    return max(0, found.before_main.get(Family.IPV4, range(MAIN_PREFERENCE)).stop - 2)

@@ -28,6 +28,8 @@ class Peer:
     # The far end of the mesh link, and its ExternalIPs. Empty if the link uses its own address.
     link: tuple[Prefix, ...] = ()
     external: tuple[Prefix, ...] = ()
+    # Those of `underlay` that its Node has, too.
+    internal: tuple[Prefix, ...] = ()
 
     @property
     def is_behind_nat(self) -> bool:
@@ -52,6 +54,8 @@ class Endpoint:
     aliases: tuple[Prefix, ...] = ()
     # See `rules.short_ttl`.
     checks_ttl: bool = False
+    # See the feature `node_addresses`.
+    tunnels_nodes: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +128,8 @@ class Inputs:
     shares: tuple[Share, ...] = ()
     # All peers have the rules of `short_ttl`.
     peers_check_ttl: bool | None = True
+    # The peers that some node does not reach. Their packets may come here to be relayed.
+    cut_off: frozenset[PeerName] = frozenset()
 
     @property
     def feature_sets(self) -> dict[str, frozenset[Element]]:

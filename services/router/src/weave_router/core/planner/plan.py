@@ -17,6 +17,7 @@ from weave_router.core.encryption import Mode
 from weave_router.core.planner import (
     detours,
     precedence,
+    relayed_ends,
     routes,
     sets,
     switches,
@@ -34,6 +35,7 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     only saves work."""
     memo = memo or Memo()
     detour_routes, detour_rules = detours.planned(inputs, found, memo)
+    relay_routes, relay_rules = relayed_ends.planned(inputs, found)
     found, shares = found.without_egress(), inputs.shares
     # Also of links that are gone: a repair opens the new link without a round.
     subnets = frozenset((p.link, net) for p in inputs.ports for net in p.subnets)
@@ -58,9 +60,12 @@ def plan(inputs: Inputs, found: KernelState, memo: Memo | None = None) -> Kernel
     return KernelState(
         links=frozenset(devices) | frozenset(ports.link(port) for port in inputs.ports),
         addresses=tunnels.addresses(inputs, devices, found),
-        routes=placed.union(detour_routes, *(each.routes for each in shares)),
+        routes=placed.union(detour_routes, relay_routes, *(each.routes for each in shares)),
         rules=rules.union(
-            detour_rules, precedence.guards(inputs, found), *(each.rules for each in shares)
+            detour_rules,
+            relay_rules,
+            precedence.guards(inputs, found),
+            *(each.rules for each in shares),
         ),
         neighbours=neighbours,
         fdb=fdb,

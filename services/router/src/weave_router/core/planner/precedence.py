@@ -126,6 +126,16 @@ def guards(inputs: Inputs, found: KernelState) -> Iterator[Rule]:
         yield Rule(LAST_PREFERENCE, MAIN_TABLE, universe, shortest=universe.length + has_equal)
 
 
+def before_own_routes(family: Family, inputs: Inputs, found: KernelState) -> int:
+    """Returns the preference of a rule that comes just before the others of this module.
+
+    It is as late as possible, because `ip rule add` without a preference goes before all others.
+    """
+    if family in inputs.separated:
+        return 0
+    return max(0, found.before_main.get(family, range(MAIN_PREFERENCE)).stop - 2)
+
+
 def _takes_place(route: HostRoute, places: Collection[Prefix]) -> bool:
     is_preferred = route.metric <= ROUTE_METRIC[route.destination.family]
     return is_preferred and route.destination in places

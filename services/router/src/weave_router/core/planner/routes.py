@@ -83,7 +83,7 @@ def _into_wireguard(inputs: Inputs, path: PeerPath) -> Iterable[Route]:
         used = set(map(path.vtep, path.ends))
         for vtep in inside.vteps:
             if vtep.family is Family.IPV4 or vtep in used or used.isdisjoint(inside.vteps):
-                yield Route(vtep, link=inside.device, source=_source(inputs, vtep))
+                yield Route(vtep, link=inside.device, source=source(inputs, vtep))
 
 
 def host_networks(inputs: Inputs, universe: Prefix) -> list[Prefix]:
@@ -163,7 +163,7 @@ def through_tunnel(paths: Paths, peer: PeerName, destination: Prefix) -> Route |
 
 def _block_route(inputs: Inputs, paths: Paths, name: PeerName, block: Prefix) -> Route | None:
     path, route, options = paths[name], paths[name].route, inputs.options
-    link, source = path.device(block.family, paths), _source(inputs, block)
+    link, own = path.device(block.family, paths), source(inputs, block)
     if route.kind is PathKind.RELAY and route.via:
         name = route.via
     if not link or (hop := paths[name].hop) is None:
@@ -173,14 +173,15 @@ def _block_route(inputs: Inputs, paths: Paths, name: PeerName, block: Prefix) ->
         is_ipv4 = block.family is hop.address.family is Family.IPV4
         via = hop.address if is_ipv4 else naming.tunnel_link_local(name)
         mtu = route.tunnel_mtu if route.kind is PathKind.DIRECT else route.mtu
-        return Route(block, link=link, gateway=via, onlink=True, source=source, mtu=mtu)
+        return Route(block, link=link, gateway=via, onlink=True, source=own, mtu=mtu)
     if route.kind is PathKind.DIRECT:
         near = next((a for a in path.underlay if a.family is Family.IPV4), None)
-        return Route(block, link=link, gateway=near, source=source, mtu=route.mtu) if near else None
+        return Route(block, link=link, gateway=near, source=own, mtu=route.mtu) if near else None
     # The MTU of sleeve's device includes the VXLAN headers.
     largest = min(options.mtu, options.tunnel_mtus.get(Family.IPV4, options.mtu))
-    return Route(block, link=link, source=source, mtu=route.mtu or largest)
+    return Route(block, link=link, source=own, mtu=route.mtu or largest)
 
 
-def _source(inputs: Inputs, destination: Prefix) -> Prefix | None:
+def source(inputs: Inputs, destination: Prefix) -> Prefix | None:
+    """Returns the node's overlay address in the family of a destination."""
     return next((a for a in inputs.overlay or () if a.family is destination.family), None)

@@ -13,7 +13,7 @@ from weave_model.prefix import Prefix
 from weave_netlink import addresses
 from weave_netlink.wire import Message
 from weave_router.core import naming
-from weave_router.core.state import MAIN_TABLE, ROUTE_PROTOCOL, Link
+from weave_router.core.state import EGRESS_PROTOCOL, MAIN_TABLE, ROUTE_PROTOCOL, Link
 from weave_router.kernel.event_source import Concern
 from weave_router.kernel.host.own_entries import OwnEntries
 from weave_router.kernel.netlink import links, neighbours, netconf, queues, routes, rules
@@ -126,7 +126,8 @@ class RouteEvents:
                 # It may have replaced one of ours, which the kernel does not report. A wider route
                 # counts too, because a policy rule can put it before ours.
                 return Concern.STATE | Concern.UPLINKS | Concern.OVERLAPS
-        return Concern.UPLINKS
+        is_ours = message.payload[_ROUTE_PROTOCOL_OFFSET] == EGRESS_PROTOCOL
+        return Concern.STATE if is_ours else Concern.UPLINKS
 
     def _judge_part(self, name: str) -> Concern:
         """An address or a neighbour of one of our devices. The kernel

@@ -78,8 +78,8 @@ class FoundRoute:
 
 def add(route: Route, index: int) -> Request:
     """Adds a route. An existing route in its place, even a foreign one, is an error (EEXIST)."""
-    if route.table == DETOUR_TABLE:
-        # The router does not read this table while its rule is missing, and the routes stay.
+    if route.table >= DETOUR_TABLE:
+        # The router does not read these tables while their rules are missing, and the routes stay.
         return replace(route, index)
     return _new(route, index, wire.NLM_F_CREATE | wire.NLM_F_EXCL)
 

@@ -11,7 +11,15 @@ from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
 from weave_netlink.addresses import AF, FAMILY
 from weave_netlink.wire import Message, Request
-from weave_router.core.state import EGRESS_MASK, LAST_PREFERENCE, ROUTE_PROTOCOL, Rule
+from weave_router.core.rules.closed_ports import TUNNEL_PORT, UDP
+from weave_router.core.state import (
+    EGRESS_MASK,
+    LAST_PREFERENCE,
+    LAST_RESORT_TABLE,
+    RELAY_TABLE,
+    ROUTE_PROTOCOL,
+    Rule,
+)
 from weave_router.core.underlay import SourceRule
 from weave_router.kernel.netlink.routes import RTPROT_KERNEL
 
@@ -84,11 +92,13 @@ def decode(message: Message) -> Rule | None:
     destination, mark = attributes.get(_FRA_DST), _number(attributes, _FRA_FWMARK, 0)
     goto = _number(attributes, _FRA_GOTO, 0)
     source = attributes.get(_FRA_SRC) if goto == LAST_PREFERENCE else None
-    if family_number not in FAMILY or not (destination or mark or source):
+    table = _number(attributes, _FRA_TABLE, table)
+    may_be_ours = destination or mark or source or table == LAST_RESORT_TABLE
+    if family_number not in FAMILY or not may_be_ours:
         return None
     rule = Rule(
         preference=_number(attributes, _FRA_PRIORITY, 0),
-        table=_number(attributes, _FRA_TABLE, table),
+        table=table,
         destination=Prefix.from_bytes(destination or bytes(FAMILY[family_number].octets), length),
         mark=mark,
         shortest=_shortest(attributes),
@@ -152,9 +162,12 @@ def _number(attributes: dict[int, bytes], kind: int, default: int) -> int:
 
 
 def _errors_from(source: Prefix) -> bytes:
-    protocol, port = _PORT_UNREACHABLE[source.family]
+    own = _own_packets(*_PORT_UNREACHABLE[source.family])
+    return wire.attribute(_FRA_SRC, source.to_bytes()) + own
+
+
+def _own_packets(protocol: int, port: int) -> bytes:
     parts = (
-        wire.attribute(_FRA_SRC, source.to_bytes()),
         # With any other device, the kernel would dissect each forwarded packet for this rule.
         wire.text(_FRA_IIFNAME, "lo"),
         wire.u8(_FRA_IP_PROTO, protocol),
@@ -165,8 +178,10 @@ def _errors_from(source: Prefix) -> bytes:
 
 def _payload(rule: Rule) -> bytes:
     to, source, action = rule.destination, rule.errors_from, _GOTO if rule.goto else _TO_TABLE
+    flags, length = _INVERT if rule.table == RELAY_TABLE else 0, source.length if source else 0
     parts = (
-        _HEADER.pack(AF[to.family], to.length, source.length if source else 0, 0, 0, action, 0),
+        _HEADER.pack(AF[to.family], to.length, length, 0, 0, action, flags),
+        _own_packets(UDP, TUNNEL_PORT) if flags else b"",
         _errors_from(source) if source else b"",
         wire.u32(_FRA_PRIORITY, rule.preference),
         wire.u32(_FRA_GOTO, rule.goto) if rule.goto else wire.u32(_FRA_TABLE, rule.table),

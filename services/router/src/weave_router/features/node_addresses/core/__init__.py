@@ -1,0 +1,1 @@
+"""The decisions about the addresses of nodes, without I/O."""
