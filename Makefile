@@ -29,7 +29,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster test-debian-sites compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -278,6 +278,10 @@ test-debian-cluster: system build ## Tests of an encrypted cluster on Debian's k
 	scripts/install-debian-packages machine
 	@# In real time, a slow or busy machine would miss the time limits of the services.
 	scripts/run-on-debian-kernel -i -t 6000 $(if $(BACKPORTS),-b) env LAB_SLOWNESS=10 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/encryption/test_encrypted_cluster.py tests/lab/encryption/test_mixed_encryption.py tests/lab/encryption/test_nat.py tests/lab/egress/test_egress_paths.py::test_pod_leaves_through_an_encrypted_tunnel 'tests/lab/multicast/test_multicast_paths.py::test_copies_are_encrypted[False]' $(ARGS)
+
+test-debian-sites: system build ## All kinds of traffic over the encrypted paths, on Debian's kernel in a virtual machine; needs root; BACKPORTS=1: Linux 6.12
+	scripts/install-debian-packages machine
+	scripts/run-on-debian-kernel -i -t 6000 $(if $(BACKPORTS),-b) env LAB_SLOWNESS=10 .venv/bin/python -m pytest -q -p no:cacheprovider --color=no tests/lab/sites/test_matrix.py -k Encrypted $(ARGS)
 
 compare-fast-path: system build ## Compare the fast path with the normal path: 100,000 random packets, and 10,000 connections at once; needs root; ARGS='--seed 2'
 	$(BIN)/python -m tests.fast_path $(ARGS)

@@ -5,12 +5,13 @@ The underlay of the lab is the Internet. The other nodes stay on it, as machines
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.debian_kernel.underlay import counted
-from tests.lab.encryption.encrypted_lab import WITH_SLEEVE, sleeve, start, wire
+from tests.lab.encryption.encrypted_lab import WITH_SLEEVE, Status, router_of, sleeve, start, wire
 from tests.lab.kubernetes import Cluster
 from tests.lab.sharing import DUAL_STACK_RANGES
+from weave.router.v1 import router_pb2
 from weave_kubernetes.testing.api_server import node as node_object
 from weave_lab import Lab, LabSpec, Node
 from weave_lab.command import check, run
@@ -35,6 +36,15 @@ table inet gateway {
     }
 }
 """
+_ROUTER = """
+table inet gateway {
+    chain forward {
+        type filter hook forward priority filter
+        iifname inside ip daddr 192.168.0.0/16 drop
+        iifname inside ip6 daddr fd00::/24 drop
+    }
+}
+"""
 
 
 @dataclass(frozen=True)
@@ -45,6 +55,8 @@ class Site:
     public: int
     lan: int
     nodes: Sequence[str]
+    # False: the underlay has a route to the LAN, but the other sites have none.
+    masquerades: bool = True
 
     def netns(self, lab: Lab) -> str:
         return f"{lab.name}-site{self.public}"
@@ -58,6 +70,7 @@ class Site:
 
 
 TWO_HOMES = Site(201, 2, ["n2"]), Site(202, 3, ["n3"])
+TWO_BRANCHES = tuple(replace(site, masquerades=False) for site in TWO_HOMES)
 
 
 def internal_ips(node: Node, sites: Sequence[Site] = ()) -> tuple[str, str]:
@@ -65,6 +78,18 @@ def internal_ips(node: Node, sites: Sequence[Site] = ()) -> tuple[str, str]:
     site = next((each for each in sites if node.name in each.nodes), None)
     layout = node.layout
     return site.addresses(layout.number) if site else (layout.address, layout.address6)
+
+
+def status_of(node: Node) -> Status:
+    with router_of(node) as router:
+        return router.GetStatus(router_pb2.GetStatusRequest(), wait_for_ready=True)
+
+
+def path_to(node: Node, peer: Node) -> Status.Path:
+    """What the router of a node says about its path to another one."""
+    ending = f".{peer.layout.number}"
+    found = (path for path in status_of(node).paths if path.underlay_address.endswith(ending))
+    return next(found, Status.Path())
 
 
 @contextmanager
@@ -126,7 +151,9 @@ def _build(lab: Lab, site: Site) -> None:
             f"route add default via {UNDERLAY_IPV6}:{WIRE_HOST}",
         ],
     )
-    check([*site.enter(lab), "nft", "-f", "-"], stdin=_GATEWAY)
+    check([*site.enter(lab), "nft", "-f", "-"], stdin=_GATEWAY if site.masquerades else _ROUTER)
+    if not site.masquerades:
+        _route_to(lab, site)
     for node in map(lab.node, site.nodes):
         own4, own6 = site.addresses(node.layout.number)
         ip_batch(
@@ -141,3 +168,14 @@ def _build(lab: Lab, site: Site) -> None:
                 f"route replace default via {inner6}",
             ],
         )
+
+
+def _route_to(lab: Lab, site: Site) -> None:
+    """Gives the API server and the first node, both on the underlay, a route to a LAN."""
+    lan4, lan6 = site.addresses(0)
+    routes = [
+        f"route add {lan4}/24 via {UNDERLAY_IPV4}.{site.public}",
+        f"route add {lan6}/64 via {UNDERLAY_IPV6}:{site.public}",
+    ]
+    for netns in (lab.layout.wire_netns, lab.node("n1").layout.netns):
+        ip_batch(netns, routes)
