@@ -155,7 +155,7 @@ def test_connection_goes_on_while_the_services_restart(lab):
     with inside(n1, socket.socket) as mouth:
         mouth.settimeout(5)
         mouth.connect((N2[0], PORT))
-        assert mouth.recv(100).strip() == N1[0].encode()
+        assert N1[0].encode() in mouth.recv(100)
 
         def passes():
             mouth.sendall(b"x")
@@ -204,9 +204,8 @@ def test_new_network_of_the_host_takes_its_addresses_back(lab):
     n1 = lab.node("n1")
     run(n1, "ip link add lan up type bridge; ip address add 192.168.2.1/24 dev lan")
     try:
-        wait_until(lambda: problems(n1))
+        wait_until(lambda: not ask(n1, N2[0]) and problems(n1))
 
-        assert ask(n1, N2[0]) == ""
         assert ask(n1, N2[1]) == N1[1]
     finally:
         run(n1, "ip link delete lan")

@@ -119,13 +119,13 @@ class NodeAddresses(Feature):
         mesh, paths = node.mesh, node.paths.wanted.paths
         peers = mesh.peers, mesh.present, mesh.endpoints, node.own.underlay
         has_news = self._has_new_answers or peers != self._peers or paths is not self._paths
-        if not has_news and (self._knows_routes or not reach.has_silent):
+        if not has_news and (self._knows_routes or not reach.needs_routes):
             return
         holders = self._holders
         if peers != self._peers:
             holders = plan.holders(node.others, mesh.present, node.own.underlay, node.universes)
         reach.follow(holders, paths)
-        if reach.has_silent and not self._knows_routes:
+        if reach.needs_routes and not self._knows_routes:
             await self._read_routes()
         unreached = reach.unreached()
         others = (each for name, each in mesh.endpoints.items() if name != node.own.name)

@@ -122,9 +122,9 @@ class Reach:
         doubt.probe_at = inf if answer is Answer.NODE and doubt.way.is_straight else now + pause_s
 
     @property
-    def has_silent(self) -> bool:
-        """Whether nothing answers at some address. Only then do the routes of the host matter."""
-        return any(doubt.answer is Answer.NONE for doubt in self._doubts.values())
+    def needs_routes(self) -> bool:
+        """Whether a probe has missed a peer. Only then do the routes of the host matter."""
+        return any(doubt.answer not in (None, Answer.NODE) for doubt in self._doubts.values())
 
     def unreached(self) -> frozenset[Prefix]:
         """Returns the addresses whose new connections take the tunnel."""
