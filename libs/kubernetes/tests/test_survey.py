@@ -50,3 +50,14 @@ async def test_settings_and_pods_are_read_among_large_objects(server, monkeypatc
     assert len((await read_survey(client, "n0", prefixes(chosen))).service_addresses) == 10
     assert len(await read_pods(client, "n0")) == 10
     assert await read_agent_ranges(client, "kube-system", "weave-net") == ()
+
+
+async def test_port_of_the_api_server_is_that_behind_its_service(server):
+    services = "/api/v1/namespaces/default/services"
+    await server.put(f"{services}/a", {"spec": {"ports": [{"port": 80, "targetPort": 8080}]}})
+    ports = [{"port": 443, "targetPort": 16443}]
+    await server.put(f"{services}/kubernetes", {"spec": {"ports": ports}})
+
+    survey = await read_survey(server.client(), "n1")
+
+    assert survey.api_ports == (16443,)

@@ -21,6 +21,7 @@ from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
 from weave_router.features.fast_path.core import rules as fast_path
 from weave_router.features.multicast.core import rules as multicast
+from weave_router.features.node_addresses.core import rules as node_addresses
 from weave_router.features.too_big.core import rules as too_big
 from weave_router.testing.features import RULES
 
@@ -41,6 +42,7 @@ ROUTED = prefixes("192.168.0.0/16 172.20.0.0/16 fd77::/48")
 OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), ("eth0",))
 GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
 SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
+NODES = node_addresses.Rules(prefixes("192.168.2.2 fd00:2::2"), (6443,))
 HOST_PORTS = HostPort("tcp", "", 8080, 80), HostPort("sctp", "192.0.2.1", 9, 99)
 options = partial(RulesetOptions, features=RULES, tunnel_mac=bytes.fromhex("021122334455"))
 OPTIONS = {
@@ -75,7 +77,7 @@ OPTIONS = {
         exposed=False,
         mark_forwarded=True,
         encryption=Encryption(DEVICES, refuses_clear=True, trusts=True),
-        features=(*RULES, FAST_PATH, multicast.addition, too_big.addition),
+        features=(*RULES, FAST_PATH, multicast.addition, too_big.addition, NODES),
         old=OLD,
         has_policies=True,
         gateways=GATEWAYS,

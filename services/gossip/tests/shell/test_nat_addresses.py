@@ -38,3 +38,12 @@ def test_tcp_path_follows_the_link(nat, link, hosts):
     nat.linked(PEER.name, link)
 
     assert path_hosts(nat.described(PEER), [OWN]) == hosts
+
+
+def test_peer_has_the_internal_ips_of_its_node_also_without_a_secret():
+    nat = NatAddresses(is_protected=False)
+    nat.set_nodes([NodeFacts("renamed", "uid-a", (OWN,), (EXTERNAL,))])
+
+    described = nat.described(PEER)
+
+    assert (described.node_addresses, described.external_addresses) == ((OWN,), ())

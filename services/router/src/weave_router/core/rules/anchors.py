@@ -18,7 +18,7 @@ class Anchor(enum.StrEnum):
     GUARD_OTHER_DEVICES = enum.auto()  # multicast
     FROM_POD_FIRST = enum.auto()  # multicast
     FROM_TUNNEL_FIRST = enum.auto()  # migration
-    FROM_TUNNEL_BEFORE_DROPS = enum.auto()  # egress
+    FROM_TUNNEL_BEFORE_DROPS = enum.auto()  # egress, node addresses
     FROM_ELSEWHERE_FIRST = enum.auto()  # migration
     # In the chain `fragments` of the feature limits.
     FRAGMENTS_BEFORE_LIMITS = enum.auto()  # multicast
@@ -26,7 +26,7 @@ class Anchor(enum.StrEnum):
     NEW_FROM_LAST = enum.auto()  # limits
 
     # Input, in `guards`.
-    GUARD_IN_FIRST = enum.auto()  # migration
+    GUARD_IN_FIRST = enum.auto()  # migration, node addresses
     GUARD_IN_BEFORE_TUNNELS = enum.auto()  # multicast
     GUARD_IN_AFTER_TUNNELS = enum.auto()  # too big
     MESH_IN_FIRST = enum.auto()  # migration
