@@ -7,6 +7,7 @@ from contextlib import aclosing
 from services.gossip.tests.shell.sides import peer_name
 from weave_gossip.core.documents import Document, DocumentId
 from weave_gossip.core.effects import DeliverUnicast
+from weave_gossip.core.status import PeerView
 from weave_gossip.driver.views import PEER_BURST, Views
 from weave_runtime.rpc.watch import Upsert
 
@@ -36,6 +37,18 @@ async def test_views_forget_topics_that_have_only_had_watchers() -> None:
         assert [*views._documents] == ["last"]
 
     assert not views._documents
+
+
+def test_link_to_a_former_address_of_a_peer_is_forgotten() -> None:
+    for link, kept in (("10.0.0.1", ""), ("203.0.113.1", "203.0.113.1")):
+        views, name = Views(is_protected=True), peer_name(1)
+        views.linked(name, link)
+
+        for last in (1, 2):
+            addresses = (bytes((10, 0, 0, last)),)
+            views.peer_changed(PeerView(name, "n1", False, True, 1, underlay_addresses=addresses))
+
+        assert views.peers.items[name].link_address == kept
 
 
 async def test_views_limit_the_messages_of_each_peer() -> None:

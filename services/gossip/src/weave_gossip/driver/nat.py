@@ -13,6 +13,7 @@ from dataclasses import replace
 from weave_gossip.core.status import PeerView
 from weave_gossip.driver.node_facts import NodeFacts
 from weave_model.peer import PeerName
+from weave_model.prefix import address_text
 
 # More than a mesh has peers. A member can invent names, so there must be a limit.
 _MAX_LINKED = 8192
@@ -45,6 +46,12 @@ class NatAddresses:
             self._linked[peer] = host
             if len(self._linked) > _MAX_LINKED:
                 del self._linked[next(iter(self._linked))]
+
+    def moved(self, before: PeerView, after: PeerView) -> None:
+        """Forgets a link to an address that the peer has given up. It would pass for a gateway."""
+        former = set(before.underlay_addresses).difference(after.underlay_addresses)
+        if self._linked.get(after.name, "") in map(address_text, former):
+            del self._linked[after.name]
 
     def fallbacks(self, host: str) -> tuple[str, ...]:
         """What a link tries if `host` takes no connection."""

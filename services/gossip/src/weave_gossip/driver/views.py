@@ -87,6 +87,7 @@ class Views:
 
     def peer_changed(self, peer: PeerView) -> None:
         """A peer is new or has changed."""
+        self.nat.moved(self.peers.items.get(peer.name, peer), peer)
         departed = peer.name in self._departed and not peer.reachable
         self.peers.put(peer.name, replace(self.nat.described(peer), departed=departed))
 
