@@ -81,10 +81,13 @@ def why_not_recovered(cluster, mode):
     for host, other in permutations(cluster.hosts, 2):
         if host.mode is not mode or len(host.devices) > 1:
             return f"{host} is {host.mode}, with {list(host.devices)}"
+        path = host.router.paths.wanted.paths[other.name]
+        if path.health.is_across_nat != bool(host.nat or other.nat) or path.is_nat_relay:
+            return f"{host} misjudges the NAT on its path to {other}: {path}"
         # Only WireGuard passes NAT.
         if mode is Mode.OFF and (host.nat or other.nat):
             continue
-        path, hops = host.router.paths.wanted.paths[other.name], cluster.hops(host, other)
+        hops = cluster.hops(host, other)
         if not hops or path.health.state is not PathState.ESTABLISHED:
             return f"{host} does not reach {other}: {path}"
         is_plain = any(one.sends_plaintext(next_) for one, next_ in hops)

@@ -169,7 +169,11 @@ class ChangingCluster:
 
     def _tell_reach(self, name):
         self.reaches[name] = Reach(
-            dict.fromkeys(self.rng.sample(NAMES, 3), self.rng.choice([0, 1300]))
+            dict.fromkeys(self.rng.sample(NAMES, 3), self.rng.choice([0, 1300])),
+            gateways={
+                each: Prefix.parse(f"203.0.113.{self.rng.randint(1, 4)}")
+                for each in self.rng.sample([OWN, *NAMES], self.rng.choice([0, 0, 4]))
+            },
         )
 
     def _cut(self, name):
@@ -184,6 +188,7 @@ class ChangingCluster:
 
     def _vanish(self, name):
         self.absent ^= {name}
+        self.node.mesh.learn_links(self.node.mesh.linked ^ {name}, has_external=False)
 
     def _give(self, name):
         self.owners[self.rng.choice(self.universes), name] = self.rng.choice([name, *NAMES, OWN])

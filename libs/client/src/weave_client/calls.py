@@ -195,6 +195,7 @@ def read_path(found: router_pb2.GetStatusResponse.Path) -> Path:
         not_encrypted_reason=found.not_encrypted_reason,
         is_trusted=found.trusted,
         not_trusted_reason=found.not_trusted_reason,
+        is_across_nat=found.across_nat,
     )
 
 

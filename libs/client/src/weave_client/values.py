@@ -49,6 +49,9 @@ class Cause(enum.StrEnum):
     TOO_NARROW = "too_narrow"
     REFUSED_HERE = "refused_here"
     PROBES_REFUSED = "probes_refused"
+    NAT_UNENCRYPTED = "nat_unencrypted"
+    NAT_WITHOUT_RELAY = "nat_without_relay"
+    NAT_BLOCKED = "nat_blocked"
     # The router is of another release, and has a fault that this one does not know.
     OTHER = "other"
 
@@ -88,6 +91,13 @@ class Path:
     is_trusted: bool = False
     # Empty if the peer is trusted, or this node trusts nobody.
     not_trusted_reason: str = ""
+    # One of the nodes is behind NAT, or both are, and not behind the same gateway.
+    is_across_nat: bool = False
+
+    @property
+    def is_nat_relay(self) -> bool:
+        """Whether it takes a relay only because both nodes are behind NAT. That is no fault."""
+        return bool(self.via) and self.is_across_nat and not self.cause
 
     @property
     def label(self) -> str:

@@ -24,15 +24,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fweave/router/v1/documents.proto\x12\x0fweave.router.v1\"\xd8\x03\n\x08\x45ndpoint\x12\x19\n\x11overlay_addresses\x18\x01 \x03(\x0c\x12\x12\n\ntunnel_mac\x18\x02 \x01(\x0c\x12\x0b\n\x03mtu\x18\x03 \x01(\r\x12\x0e\n\x06\x64irect\x18\x04 \x01(\x08\x12\x14\n\x0cwithout_ipv6\x18\x05 \x01(\x08\x12/\n\nencryption\x18\x06 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x15\n\rwireguard_key\x18\x07 \x01(\x0c\x12\x1a\n\x12next_wireguard_key\x18\n \x01(\x0c\x12\x11\n\tkey_round\x18\x0b \x01(\r\x12\x15\n\ruses_next_key\x18\x0c \x01(\x08\x12\x12\n\nsecret_ids\x18\r \x03(\t\x12\x13\n\x0bsends_clear\x18\x08 \x01(\x08\x12<\n\x11\x65ncryption_choice\x18\t \x01(\x0b\x32!.weave.router.v1.EncryptionChoice\x12%\n\x05trust\x18\x14 \x01(\x0b\x32\x16.weave.router.v1.Trust\x12\x12\n\nspare_port\x18\x0e \x01(\x08\x12\x0f\n\x07\x61liases\x18\x15 \x03(\x0c\x12\x12\n\nchecks_ttl\x18\x16 \x01(\x08\x12\x15\n\rtunnels_nodes\x18\x17 \x01(\x08\"\x88\x01\n\x05Trust\x12.\n\x07subnets\x18\x01 \x03(\x0b\x32\x1d.weave.router.v1.Trust.Subnet\x12\x16\n\x0e\x61\x63\x63\x65pted_peers\x18\x02 \x01(\x0c\x12\x0c\n\x04used\x18\x03 \x01(\x08\x1a)\n\x06Subnet\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0e\n\x06length\x18\x02 \x01(\r\"Q\n\x10\x45ncryptionChoice\x12)\n\x04mode\x18\x01 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x12\n\nat_unix_ms\x18\x02 \x01(\x04\"y\n\x05Paths\x12\x34\n\nexceptions\x18\x01 \x03(\x0b\x32 .weave.router.v1.Paths.Exception\x12\x12\n\nincomplete\x18\x02 \x01(\x08\x1a&\n\tException\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x0b\n\x03mtu\x18\x02 \x01(\r\"U\n\x06Groups\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0c\x12\x0e\n\x06groups\x18\x03 \x03(\x0c\x12\x19\n\x11link_local_groups\x18\x04 \x03(\x0c\"\xf3\x01\n\x06\x45gress\x12\x0f\n\x07version\x18\x01 \x01(\r\x12-\n\x06\x63laims\x18\x02 \x03(\x0b\x32\x1d.weave.router.v1.Egress.Claim\x12/\n\x04pods\x18\x03 \x03(\x0b\x32!.weave.router.v1.Egress.Selection\x12\x0e\n\x06relays\x18\x04 \x03(\x0c\x12\x0e\n\x06serial\x18\x05 \x01(\x04\x1a&\n\x05\x43laim\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0c\n\x04rank\x18\x02 \x01(\x04\x1a\x30\n\tSelection\x12\x10\n\x08selector\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\x0c\"\x1f\n\rEgressReceipt\x12\x0e\n\x06serial\x18\x01 \x01(\x04*j\n\nEncryption\x12\x1a\n\x16\x45NCRYPTION_UNSPECIFIED\x10\x00\x12\x12\n\x0e\x45NCRYPTION_OFF\x10\x01\x12\x19\n\x15\x45NCRYPTION_PERMISSIVE\x10\x02\x12\x11\n\rENCRYPTION_ON\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fweave/router/v1/documents.proto\x12\x0fweave.router.v1\"\xd8\x03\n\x08\x45ndpoint\x12\x19\n\x11overlay_addresses\x18\x01 \x03(\x0c\x12\x12\n\ntunnel_mac\x18\x02 \x01(\x0c\x12\x0b\n\x03mtu\x18\x03 \x01(\r\x12\x0e\n\x06\x64irect\x18\x04 \x01(\x08\x12\x14\n\x0cwithout_ipv6\x18\x05 \x01(\x08\x12/\n\nencryption\x18\x06 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x15\n\rwireguard_key\x18\x07 \x01(\x0c\x12\x1a\n\x12next_wireguard_key\x18\n \x01(\x0c\x12\x11\n\tkey_round\x18\x0b \x01(\r\x12\x15\n\ruses_next_key\x18\x0c \x01(\x08\x12\x12\n\nsecret_ids\x18\r \x03(\t\x12\x13\n\x0bsends_clear\x18\x08 \x01(\x08\x12<\n\x11\x65ncryption_choice\x18\t \x01(\x0b\x32!.weave.router.v1.EncryptionChoice\x12%\n\x05trust\x18\x14 \x01(\x0b\x32\x16.weave.router.v1.Trust\x12\x12\n\nspare_port\x18\x0e \x01(\x08\x12\x0f\n\x07\x61liases\x18\x15 \x03(\x0c\x12\x12\n\nchecks_ttl\x18\x16 \x01(\x08\x12\x15\n\rtunnels_nodes\x18\x17 \x01(\x08\"\x88\x01\n\x05Trust\x12.\n\x07subnets\x18\x01 \x03(\x0b\x32\x1d.weave.router.v1.Trust.Subnet\x12\x16\n\x0e\x61\x63\x63\x65pted_peers\x18\x02 \x01(\x0c\x12\x0c\n\x04used\x18\x03 \x01(\x08\x1a)\n\x06Subnet\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0e\n\x06length\x18\x02 \x01(\r\"Q\n\x10\x45ncryptionChoice\x12)\n\x04mode\x18\x01 \x01(\x0e\x32\x1b.weave.router.v1.Encryption\x12\x12\n\nat_unix_ms\x18\x02 \x01(\x04\"\xe8\x01\n\x05Paths\x12\x34\n\nexceptions\x18\x01 \x03(\x0b\x32 .weave.router.v1.Paths.Exception\x12\x12\n\nincomplete\x18\x02 \x01(\x08\x12\x30\n\x08gateways\x18\x03 \x03(\x0b\x32\x1e.weave.router.v1.Paths.Gateway\x1a\x39\n\tException\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x0b\n\x03mtu\x18\x02 \x01(\r\x12\x11\n\tnat_relay\x18\x03 \x01(\x08\x1a(\n\x07Gateway\x12\x0c\n\x04peer\x18\x01 \x01(\x0c\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0c\"U\n\x06Groups\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\x0c\x12\x0e\n\x06groups\x18\x03 \x03(\x0c\x12\x19\n\x11link_local_groups\x18\x04 \x03(\x0c\"\xf3\x01\n\x06\x45gress\x12\x0f\n\x07version\x18\x01 \x01(\r\x12-\n\x06\x63laims\x18\x02 \x03(\x0b\x32\x1d.weave.router.v1.Egress.Claim\x12/\n\x04pods\x18\x03 \x03(\x0b\x32!.weave.router.v1.Egress.Selection\x12\x0e\n\x06relays\x18\x04 \x03(\x0c\x12\x0e\n\x06serial\x18\x05 \x01(\x04\x1a&\n\x05\x43laim\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\x0c\x12\x0c\n\x04rank\x18\x02 \x01(\x04\x1a\x30\n\tSelection\x12\x10\n\x08selector\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\x0c\"\x1f\n\rEgressReceipt\x12\x0e\n\x06serial\x18\x01 \x01(\x04*j\n\nEncryption\x12\x1a\n\x16\x45NCRYPTION_UNSPECIFIED\x10\x00\x12\x12\n\x0e\x45NCRYPTION_OFF\x10\x01\x12\x19\n\x15\x45NCRYPTION_PERMISSIVE\x10\x02\x12\x11\n\rENCRYPTION_ON\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'weave.router.v1.documents_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ENCRYPTION']._serialized_start=1238
-  _globals['_ENCRYPTION']._serialized_end=1344
+  _globals['_ENCRYPTION']._serialized_start=1350
+  _globals['_ENCRYPTION']._serialized_end=1456
   _globals['_ENDPOINT']._serialized_start=53
   _globals['_ENDPOINT']._serialized_end=525
   _globals['_TRUST']._serialized_start=528
@@ -41,18 +41,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TRUST_SUBNET']._serialized_end=664
   _globals['_ENCRYPTIONCHOICE']._serialized_start=666
   _globals['_ENCRYPTIONCHOICE']._serialized_end=747
-  _globals['_PATHS']._serialized_start=749
-  _globals['_PATHS']._serialized_end=870
-  _globals['_PATHS_EXCEPTION']._serialized_start=832
-  _globals['_PATHS_EXCEPTION']._serialized_end=870
-  _globals['_GROUPS']._serialized_start=872
-  _globals['_GROUPS']._serialized_end=957
-  _globals['_EGRESS']._serialized_start=960
-  _globals['_EGRESS']._serialized_end=1203
-  _globals['_EGRESS_CLAIM']._serialized_start=1115
-  _globals['_EGRESS_CLAIM']._serialized_end=1153
-  _globals['_EGRESS_SELECTION']._serialized_start=1155
-  _globals['_EGRESS_SELECTION']._serialized_end=1203
-  _globals['_EGRESSRECEIPT']._serialized_start=1205
-  _globals['_EGRESSRECEIPT']._serialized_end=1236
+  _globals['_PATHS']._serialized_start=750
+  _globals['_PATHS']._serialized_end=982
+  _globals['_PATHS_EXCEPTION']._serialized_start=883
+  _globals['_PATHS_EXCEPTION']._serialized_end=940
+  _globals['_PATHS_GATEWAY']._serialized_start=942
+  _globals['_PATHS_GATEWAY']._serialized_end=982
+  _globals['_GROUPS']._serialized_start=984
+  _globals['_GROUPS']._serialized_end=1069
+  _globals['_EGRESS']._serialized_start=1072
+  _globals['_EGRESS']._serialized_end=1315
+  _globals['_EGRESS_CLAIM']._serialized_start=1227
+  _globals['_EGRESS_CLAIM']._serialized_end=1265
+  _globals['_EGRESS_SELECTION']._serialized_start=1267
+  _globals['_EGRESS_SELECTION']._serialized_end=1315
+  _globals['_EGRESSRECEIPT']._serialized_start=1317
+  _globals['_EGRESSRECEIPT']._serialized_end=1348
 # @@protoc_insertion_point(module_scope)

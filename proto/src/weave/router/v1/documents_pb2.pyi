@@ -241,39 +241,73 @@ class Paths(_message.Message):
 
         PEER_FIELD_NUMBER: _builtins.int
         MTU_FIELD_NUMBER: _builtins.int
+        NAT_RELAY_FIELD_NUMBER: _builtins.int
         peer: _builtins.bytes
         """6 bytes."""
         mtu: _builtins.int
         """The largest packet that passes. 0: none."""
+        nat_relay: _builtins.bool
+        """A relay carries the packets, because both nodes are behind NAT. That is no fault."""
         def __init__(
             self,
             *,
             peer: _builtins.bytes = ...,
             mtu: _builtins.int = ...,
+            nat_relay: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["mtu", b"mtu", "peer", b"peer"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["mtu", b"mtu", "nat_relay", b"nat_relay", "peer", b"peer"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Gateway(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PEER_FIELD_NUMBER: _builtins.int
+        ADDRESS_FIELD_NUMBER: _builtins.int
+        peer: _builtins.bytes
+        """6 bytes."""
+        address: _builtins.bytes
+        """4 or 16 bytes."""
+        def __init__(
+            self,
+            *,
+            peer: _builtins.bytes = ...,
+            address: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "peer", b"peer"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     EXCEPTIONS_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
+    GATEWAYS_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
     """There are more exceptions, so the node cannot be a relay."""
     @_builtins.property
     def exceptions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Paths.Exception]:
         """At most 256, sorted. Peers that are gone from the mesh are left out."""
 
+    @_builtins.property
+    def gateways(self) -> _containers.RepeatedCompositeFieldContainer[Global___Paths.Gateway]:
+        """The peers whose packets arrive from an address that they do not have, so they are behind NAT.
+        At most 256, sorted.
+        """
+
     def __init__(
         self,
         *,
         exceptions: _abc.Iterable[Global___Paths.Exception] | None = ...,
         incomplete: _builtins.bool = ...,
+        gateways: _abc.Iterable[Global___Paths.Gateway] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["exceptions", b"exceptions", "incomplete", b"incomplete"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exceptions", b"exceptions", "gateways", b"gateways", "incomplete", b"incomplete"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -159,6 +159,14 @@ class _PathCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PathCause.V
     """A firewall of this node drops the packets of pods."""
     PATH_CAUSE_PROBES_REFUSED: _PathCause.ValueType  # 8
     """A firewall of this node drops the probes."""
+    PATH_CAUSE_NAT_UNENCRYPTED: _PathCause.ValueType  # 9
+    """NAT stands between the nodes, and they do not encrypt. Plain VXLAN does not pass NAT."""
+    PATH_CAUSE_NAT_WITHOUT_RELAY: _PathCause.ValueType  # 10
+    """Each node is behind its own masquerading gateway, and no relay reaches both."""
+    PATH_CAUSE_NAT_BLOCKED: _PathCause.ValueType  # 11
+    """The probes are lost, although one node should reach the other through NAT. A relay may carry
+    the packets.
+    """
 
 class PathCause(_PathCause, metaclass=_PathCauseEnumTypeWrapper):
     """The fault of a path. Programs decide by it, because the text in `last_error` may change."""
@@ -181,6 +189,14 @@ PATH_CAUSE_REFUSED_HERE: PathCause.ValueType  # 7
 """A firewall of this node drops the packets of pods."""
 PATH_CAUSE_PROBES_REFUSED: PathCause.ValueType  # 8
 """A firewall of this node drops the probes."""
+PATH_CAUSE_NAT_UNENCRYPTED: PathCause.ValueType  # 9
+"""NAT stands between the nodes, and they do not encrypt. Plain VXLAN does not pass NAT."""
+PATH_CAUSE_NAT_WITHOUT_RELAY: PathCause.ValueType  # 10
+"""Each node is behind its own masquerading gateway, and no relay reaches both."""
+PATH_CAUSE_NAT_BLOCKED: PathCause.ValueType  # 11
+"""The probes are lost, although one node should reach the other through NAT. A relay may carry
+the packets.
+"""
 Global___PathCause: _TypeAlias = PathCause  # noqa: Y015
 
 @_typing.final
@@ -1687,6 +1703,8 @@ class GetStatusResponse(_message.Message):
         VTEP_FIELD_NUMBER: _builtins.int
         WIREGUARD_DEVICE_FIELD_NUMBER: _builtins.int
         ENDPOINT_ADDRESS_FIELD_NUMBER: _builtins.int
+        ACROSS_NAT_FIELD_NUMBER: _builtins.int
+        BEHIND_NAT_FIELD_NUMBER: _builtins.int
         peer: _builtins.str
         kind: Global___PathKind.ValueType
         via: _builtins.str
@@ -1738,6 +1756,12 @@ class GetStatusResponse(_message.Message):
         """The address that its outer packets are sent to. Behind NAT it is not `underlay_address`.
         Empty: unknown, or they take TCP.
         """
+        across_nat: _builtins.bool
+        """One of the nodes is behind NAT, or both are, and not behind the same gateway. With a relay
+        and without a `cause`, NAT is the reason for the relay.
+        """
+        behind_nat: _builtins.bool
+        """Then: the peer is behind it, so the underlay does not lead to `underlay_address`."""
         def __init__(
             self,
             *,
@@ -1766,10 +1790,12 @@ class GetStatusResponse(_message.Message):
             vtep: _builtins.str = ...,
             wireguard_device: _builtins.str = ...,
             endpoint_address: _builtins.str = ...,
+            across_nat: _builtins.bool = ...,
+            behind_nat: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "device", b"device", "encrypted", b"encrypted", "endpoint_address", b"endpoint_address", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "transport", b"transport", "trusted", b"trusted", "tunnel_device", b"tunnel_device", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via", "vtep", b"vtep", "wireguard_device", b"wireguard_device"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["across_nat", b"across_nat", "behind_nat", b"behind_nat", "cause", b"cause", "device", b"device", "encrypted", b"encrypted", "endpoint_address", b"endpoint_address", "kind", b"kind", "last_error", b"last_error", "loss_percent", b"loss_percent", "mtu", b"mtu", "not_encrypted_reason", b"not_encrypted_reason", "not_trusted_reason", b"not_trusted_reason", "peer", b"peer", "peer_changes_keys", b"peer_changes_keys", "peer_encryption", b"peer_encryption", "peer_sends_clear", b"peer_sends_clear", "peer_trusts", b"peer_trusts", "rtt_s", b"rtt_s", "state", b"state", "transport", b"transport", "trusted", b"trusted", "tunnel_device", b"tunnel_device", "udp_port", b"udp_port", "underlay_address", b"underlay_address", "via", b"via", "vtep", b"vtep", "wireguard_device", b"wireguard_device"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

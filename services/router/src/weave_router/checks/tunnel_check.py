@@ -6,7 +6,9 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 
+from weave_model import nat_remedies
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix, format_address
 from weave_router.checks import filter_check
@@ -15,6 +17,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Stage
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.tunnel_health import PATIENCE_S, Standing, TunnelHealth
+from weave_router.core.planner.peer_path import Cause
 from weave_router.core.rules import ruleset
 from weave_router.core.rules.closed_ports import MESH_PORT, TUNNEL_PORT, wireguard_port
 from weave_router.core.rules.expressions import ECHO, PROBES
@@ -40,6 +43,9 @@ MAX_PAUSE_ALONE_S = 600.0
 # The same rules apply to the probes of all peers.
 _MAX_ENDS = 32
 _MAX_NAMED = 4
+_BEHIND_NAT = (
+    f"no peer answers through the tunnel: {Cause.NAT_UNENCRYPTED.value}, which needs encryption=on"
+)
 # These packets have an underlay address as source, so a strict reverse path filter drops them.
 _DECRYPTED = f'iifname "{naming.wireguard(0)}*" meta nfproto ipv6 udp dport {TUNNEL_PORT}'
 
@@ -87,8 +93,16 @@ class TunnelCheck:
             filtered = await self._filtered() if is_unreached else None
             self._problem = filtered or (await self._cause() if is_silent else None)
             self._listened_at = self._clock()
-        node.problems.tell("tunnels", [self._problem] if self._problem is not None else [])
+        problem = self._problem
+        if problem and is_silent and self._lacks_encryption(seen):
+            problem = replace(problem, text=_BEHIND_NAT, remedy=nat_remedies.ENCRYPT)
+        node.problems.tell("tunnels", [problem] if problem else [])
         return standing is not Standing.AWAITED
+
+    def _lacks_encryption(self, peers: Iterable[PeerName]) -> bool:
+        """Whether the tunnels to all these peers fail because plain VXLAN does not pass NAT."""
+        paths = self._node.peer_paths()
+        return {paths[p].health.cause for p in peers if p in paths} == {Cause.NAT_UNENCRYPTED}
 
     def _is_unreached(self) -> bool:
         """Whether all peers with an encrypted IPv6 tunnel have long said that they get no answer.

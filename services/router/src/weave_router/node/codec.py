@@ -25,7 +25,7 @@ from weave_router.core.chosen_mode import Choice, StoredMode
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.key_change import MAX_KEY_ROUND, Progress
 from weave_router.core.mtu import MIN_IPV4_MTU
-from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, Reach
+from weave_router.core.paths.path_choice import MAX_EXCEPTIONS, MAX_GATEWAYS, Reach
 from weave_router.core.planner.inputs import Endpoint, Peer
 from weave_router.core.rules.unmasqueraded import MAX_ALIASES
 from weave_router.core.trust import MAX_SUBNETS, NAME_BYTES, NO_CONSENT, Consent
@@ -262,10 +262,14 @@ def write_reach(reach: Reach) -> documents_pb2.Paths:
     """What this node's router publishes about its tunnels."""
     return documents_pb2.Paths(
         exceptions=[
-            documents_pb2.Paths.Exception(peer=peer, mtu=mtu)
+            documents_pb2.Paths.Exception(peer=peer, mtu=mtu, nat_relay=peer in reach.nat_relayed)
             for peer, mtu in reach.exceptions.items()
         ],
         incomplete=not reach.complete,
+        gateways=[
+            documents_pb2.Paths.Gateway(peer=peer, address=address.to_bytes())
+            for peer, address in reach.gateways.items()
+        ],
     )
 
 
@@ -276,7 +280,10 @@ def read_reach(payload: bytes) -> Reach:
         raise Invalid(f"{len(message.exceptions)} exceptions, at most {MAX_EXCEPTIONS} are allowed")
     _check_mtus(each.mtu for each in message.exceptions)
     exceptions = _valid(lambda: {PeerName(each.peer): each.mtu for each in message.exceptions})
-    return Reach(exceptions, complete=not message.incomplete)
+    seen = message.gateways[:MAX_GATEWAYS]
+    gateways = _valid(lambda: {PeerName(each.peer): _read_packed(each.address) for each in seen})
+    relayed = frozenset(PeerName(each.peer) for each in message.exceptions if each.nat_relay)
+    return Reach(exceptions, not message.incomplete, gateways, relayed)
 
 
 def read_record(message: state_pb2.AttachmentRecord) -> Record:

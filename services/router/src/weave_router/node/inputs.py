@@ -101,6 +101,10 @@ async def follow_peers(
                 if message.self and node.own.learn_name(peer.name, peer.underlay):
                     log.info("Our name is %s", node.mesh.title(peer.name))
             node.mesh.learn_present(peer.name for peer, message in known if message.reachable)
+            node.mesh.learn_links(
+                (peer.name for peer, message in known if message.link_address),
+                has_external=any(peer.external for peer, message in known if message.self),
+            )
             node.on_peers()
 
 

@@ -32,6 +32,9 @@ class Mesh:
     told: frozenset[PeerName] = frozenset()
     # Peers in contact with the mesh.
     present: frozenset[PeerName] = frozenset()
+    # Peers that have had a mesh link with this node, and whether its own Node has an ExternalIP.
+    linked: frozenset[PeerName] = frozenset()
+    has_external: bool = False
     # Peers whose failure must be noticed soon, however large the cluster is.
     watched: frozenset[PeerName] = frozenset()
     # Readable names of the peers.
@@ -114,6 +117,10 @@ class Mesh:
     def learn_present(self, peers: Iterable[PeerName]) -> None:
         """Takes the peers that are in contact with the mesh."""
         self.present = frozenset(peers)
+
+    def learn_links(self, linked: Iterable[PeerName], *, has_external: bool) -> None:
+        """Takes the peers that have had a mesh link, and whether this node has an ExternalIP."""
+        self.linked, self.has_external = frozenset(linked), has_external
 
     def watch(self, peers: Iterable[PeerName]) -> bool:
         """Takes the peers whose failure must be noticed soon. Returns whether they are new."""

@@ -294,6 +294,8 @@ class Node:
             rings=mesh.rings,
             peers=None if mesh.peers is None else self.others,
             present=mesh.present,
+            linked=mesh.linked,
+            has_external=mesh.has_external,
             watched=mesh.watched,
             endpoints=mesh.endpoints,
             reaches=mesh.reaches,

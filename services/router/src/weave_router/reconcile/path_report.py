@@ -87,6 +87,8 @@ class PathReport:
         if path.route != was.route and (verdict.state is not State.UNKNOWN or path.route.link):
             self.changes += 1
             yield f"using {describe(path.route, title)}"
+        if path.is_nat_relay and not was.is_nat_relay:
+            yield "both nodes are behind NAT, so the relay is normal"
         if path.stage is not was.stage and {path.stage, was.stage} != {Stage.WAIT, Stage.LISTEN}:
             yield f"encryption: {path.stage.value}"
         if path.trust is not was.trust and path.trust in (Trust.FAILED, Trust.ONE_SIDED):

@@ -38,6 +38,7 @@ class RouterCollector(Collector):
         router, node = self._router, self._router.node
         paths = node.peer_paths()
         yield self._connections(paths)
+        yield self._relayed(paths)
         yield self._unencrypted(paths)
         yield _gauge(
             "weave_trusted_peers",
@@ -90,6 +91,17 @@ class RouterCollector(Collector):
             ),
         ):
             yield CounterMetricFamily(name, text, value=value)
+
+    def _relayed(self, paths: Mapping[PeerName, PeerPath]) -> Family:
+        family = GaugeMetricFamily(
+            "weave_paths_relayed",
+            "Paths through a relay: because both nodes are behind NAT, or because of a fault.",
+            labels=["reason"],
+        )
+        relayed = [path.is_nat_relay for path in paths.values() if path.kind is PathKind.RELAY]
+        family.add_metric(["nat"], relayed.count(True))
+        family.add_metric(["fault"], relayed.count(False))
+        return family
 
     def _unencrypted(self, paths: Mapping[PeerName, PeerPath]) -> Family:
         """Only peers with a fault have a series, so a healthy cluster of any size has none."""

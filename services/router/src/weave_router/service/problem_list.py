@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from weave_model import nat_remedies
 from weave_model.peer import PeerName
 from weave_model.problem import Problem, Severity
 from weave_router.core.planner.peer_path import Cause, PathState, PeerPath
@@ -55,6 +56,9 @@ _OF_PATHS = {
     Cause.TOO_NARROW: "Raise the MTU of the network between the two nodes",
     Cause.REFUSED_HERE: "Let that chain accept the packets of the tunnel",
     Cause.PROBES_REFUSED: _ACCEPT_PROBES,
+    Cause.NAT_UNENCRYPTED: nat_remedies.ENCRYPT,
+    Cause.NAT_WITHOUT_RELAY: nat_remedies.ADD_RELAY,
+    Cause.NAT_BLOCKED: nat_remedies.OPEN_PORTS,
 }
 
 

@@ -303,6 +303,8 @@ def write_path(node: Node, peer: PeerName, path: PeerPath) -> pb.GetStatusRespon
         loss_percent=quality.loss_percent,
         last_error=health.error,
         cause=pb.PathCause.Value(f"PATH_CAUSE_{cause}"),
+        across_nat=health.is_across_nat,
+        behind_nat=health.is_behind_nat,
         encrypted=health.is_encrypted,
         not_encrypted_reason=health.not_encrypted.value if health.not_encrypted else "",
         trusted=health.is_trusted,

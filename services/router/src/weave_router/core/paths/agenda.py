@@ -123,6 +123,8 @@ class Agenda:
             return None
         if facts.present is not before.present:
             names |= facts.present ^ before.present
+        if facts.linked is not before.linked:
+            names |= facts.linked ^ before.linked
         # The ring proves the VTEPs inside WireGuard.
         if own.names and facts.rings != before.rings:
             names |= changed(*(blocks_by_owner(each.rings or {}) for each in (before, facts)))
@@ -138,6 +140,7 @@ def _of_node(facts: Facts) -> object:
         rings=None if facts.rings is None else {},
         peers=(),
         present=frozenset(),
+        linked=frozenset(),
         watched=frozenset(),
         endpoints={},
         reaches={},

@@ -36,6 +36,10 @@ class Facts:
     # The other peers, and those that the mesh reaches.
     peers: tuple[Peer, ...] | None = None
     present: frozenset[PeerName] = frozenset()
+    # They have had a mesh link with this node.
+    linked: frozenset[PeerName] = frozenset()
+    # The Node of this node has an ExternalIP.
+    has_external: bool = False
     # Their tunnels are probed as often as in a small cluster.
     watched: frozenset[PeerName] = frozenset()
     # The documents of the routers.

@@ -12,6 +12,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode, Stage
 from weave_router.core.paths import path_choice
 from weave_router.core.paths.agenda import Visit
+from weave_router.core.paths.nat import Nat, NatEvidence, cause_of_silence
 from weave_router.core.paths.own_encryption import OwnEncryption
 from weave_router.core.paths.peer_stages import PeerStages
 from weave_router.core.paths.port_choice import PortChoice
@@ -19,7 +20,7 @@ from weave_router.core.paths.probing import Probing
 from weave_router.core.paths.routing import Routing
 from weave_router.core.paths.tunnel_health import path_state
 from weave_router.core.planner import tunnels, wireguard
-from weave_router.core.planner.peer_path import Health, PathKind, PeerPath, WireGuard
+from weave_router.core.planner.peer_path import Cause, Health, PathKind, PeerPath, WireGuard
 from weave_router.core.trust import Trust
 from weave_router.core.unencrypted import Reason, why_not_with_peer
 
@@ -31,6 +32,7 @@ class Results:
     probing: Probing
     routing: Routing
     stages: PeerStages
+    nat: NatEvidence
     owners: Mapping[Prefix, PeerName]
     ports: PortChoice
 
@@ -88,13 +90,21 @@ def _health(visit: Visit, found: Results, name: PeerName, path: PeerPath) -> Hea
         has_ipv6=any(universe.family is Family.IPV6 for universe in options.universes),
         is_unproven=found.stages.lacks_encrypted_probe(route.via or name),
     )
+    state, cause, chains = visit.facts.refusals.judge(name, state, cause)
+    nat = found.nat.between(visit, visit.peers[name], route.via)
+    if cause is Cause.NO_ANSWER and verdict.is_silent:
+        cause = cause_of_silence(nat, path)
     return Health(
-        *visit.facts.refusals.judge(name, state, cause),
+        state,
+        cause,
+        chains,
         mtu=0 if path.kind is PathKind.NONE else route.mtu or verdict.limit or options.mtu,
         is_narrowed=0 < route.mtu < (verdict.limit or inf),
         is_encrypted=reason is None,
         is_trusted=is_trusted,
         not_encrypted=None if is_trusted or visit.own.mode is Mode.OFF else reason,
+        is_across_nat=nat is not Nat.NONE,
+        is_behind_nat=nat is Nat.CLOSED or (nat is Nat.PASSABLE and found.nat.has_gateway(name)),
     )
 
 

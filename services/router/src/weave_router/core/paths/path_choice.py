@@ -18,11 +18,12 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from types import MappingProxyType
 
 from weave_model.peer import PeerName
+from weave_model.prefix import Prefix
 from weave_router.core.paths.liveness import State
 from weave_router.core.paths.prober import Verdict
 from weave_router.core.planner.peer_path import Path, PathKind
@@ -31,6 +32,8 @@ from weave_router.core.trust import NO_CONSENT, Consent
 # With more exceptions the node itself is cut off and useless as a relay. The limit keeps the
 # document below 5 kB.
 MAX_EXCEPTIONS = 256
+# They add 4 kB with IPv4, and 7 kB with IPv6.
+MAX_GATEWAYS = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +47,10 @@ class Reach:
     exceptions: Mapping[PeerName, int] = field(default_factory=dict)
     # False: there are more exceptions than are listed.
     complete: bool = True
+    # The peers whose packets come from an address that they do not have, with that address.
+    gateways: Mapping[PeerName, Prefix] = field(default_factory=dict)
+    # Those of the exceptions for which `PeerPath.is_nat_relay` holds.
+    nat_relayed: frozenset[PeerName] = frozenset()
 
     def mtu_to(self, peer: PeerName, limit: int) -> int:
         """The MTU with which it can relay packets to a peer, at most `limit`. 0: it cannot."""
@@ -55,7 +62,7 @@ class Reach:
         """The same, but it relays no packets to these peers."""
         if not peers:
             return self
-        return Reach({**self.exceptions, **dict.fromkeys(peers, 0)}, self.complete)
+        return replace(self, exceptions={**self.exceptions, **dict.fromkeys(peers, 0)})
 
 
 @dataclass(frozen=True, slots=True)

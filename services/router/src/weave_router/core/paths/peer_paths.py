@@ -31,6 +31,7 @@ from weave_router.core.paths.decision import Decision, Snapshot
 from weave_router.core.paths.device_requests import DeviceRequests
 from weave_router.core.paths.facts import Facts
 from weave_router.core.paths.fallback_port import FallbackPort
+from weave_router.core.paths.nat import NatEvidence
 from weave_router.core.paths.own_encryption import OwnEncryption
 from weave_router.core.paths.path_adoption import Inheritance
 from weave_router.core.paths.path_builder import Results, build_paths
@@ -72,6 +73,7 @@ class PeerPaths:
         self._probing, self._claims = Probing(), Claims()
         self._routing, self._ports = Routing(self._probing), FallbackPort(self._probing)
         self._stages = PeerStages(subnets, self._probing, self._routing, self._claims)
+        self._nat = NatEvidence(self._probing, self._stages)
         self._devices = DeviceRequests(self._claims, self._stages, self._ports)
 
     # Inputs
@@ -303,7 +305,8 @@ class PeerPaths:
 
     def reach(self, now: float) -> Reach | None:
         """What this node publishes about its tunnels. None: too little is known yet."""
-        return self._routing.reach(self.facts, now, is_stale=self.is_stale)
+        reach = self._routing.reach(self.facts, now, is_stale=self.is_stale)
+        return reach and self._nat.added_to(reach, self.wanted.paths)
 
     def quality(self, peer: PeerName) -> Quality:
         """The latest measurements of the direct path to a peer, or of its tunnel if that is up."""
@@ -318,6 +321,8 @@ class PeerPaths:
         is_strict = (own.choice is None or own.choice.mode is Mode.ON) and Mode.ON in [
             endpoint.offer.mode for endpoint in facts.endpoints.values()
         ]
+        if self._nat.read_witnesses(facts, options.name):
+            agenda.note_all()
         names = agenda.take(facts, own, (is_strict, self._ports.choice), now)
         visit = Visit(facts, options, own, now, is_strict, agenda.peers, names)
         if names is None or agenda.has_news:
@@ -346,7 +351,10 @@ class PeerPaths:
     def _decide_paths(self, visit: Visit) -> dict[PeerName, PeerPath]:
         self._claims.decide(visit, self.verdicts, self.wanted.paths)
         self._stages.decide(visit, self._inherited)
-        found = Results(self._probing, self._routing, self._stages, self.owners, self._ports.choice)
+        self._nat.observe(visit)
+        found = Results(
+            self._probing, self._routing, self._stages, self._nat, self.owners, self._ports.choice
+        )
         paths = visit.merged(self.wanted.paths, build_paths(visit, found))
         has_order = visit.names is None or not self.agenda.has_news
         return paths if has_order else {name: paths[name] for name in visit.known}

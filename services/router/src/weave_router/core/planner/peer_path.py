@@ -57,6 +57,9 @@ class Cause(enum.Enum):
     TOO_NARROW = "the tunnel only carries packets below the smallest MTU of the overlay"
     REFUSED_HERE = "refused here by {chains}"
     PROBES_REFUSED = "probes are refused by {chains}"
+    NAT_UNENCRYPTED = "NAT stands between the nodes, and only encrypted traffic passes NAT"
+    NAT_WITHOUT_RELAY = "both nodes are behind NAT, and no third node relays their packets"
+    NAT_BLOCKED = "no answer through the tunnel, which must pass NAT"
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +116,8 @@ class Health:
     not_encrypted: Reason | None = None
     # One of the two nodes is behind NAT, or both are, and not behind the same gateway.
     is_across_nat: bool = False
+    # Then: the peer is behind it, so the underlay does not lead to its own addresses.
+    is_behind_nat: bool = False
 
     @property
     def error(self) -> str:
@@ -159,6 +164,11 @@ class PeerPath:
     def kind(self) -> PathKind:
         """The kind of its routes."""
         return self.route.kind if self.hop else PathKind.NONE
+
+    @property
+    def is_nat_relay(self) -> bool:
+        """Whether it takes a relay only because both nodes are behind NAT. That is no fault."""
+        return self.kind is PathKind.RELAY and self.health.is_across_nat and not self.health.cause
 
     @property
     def accepts_plaintext(self) -> bool:
