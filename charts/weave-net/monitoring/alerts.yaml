@@ -98,6 +98,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The router on {{ $labels.instance }} reports {{ $labels.kind }}."
+      - alert: WeavePathRelayed
+        expr: weave_paths_relayed{reason="fault"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} paths from {{ $labels.instance }} take a relay, because their own tunnels fail."
       - alert: WeavePathNarrowed
         expr: weave_paths_narrowed > 0
         for: 15m

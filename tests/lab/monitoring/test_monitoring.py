@@ -188,6 +188,30 @@ def test_rules_are_valid() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def test_only_a_relay_without_nat_raises_an_alert(tmp_path: Path) -> None:
+    series = [
+        {"series": f'weave_paths_relayed{{instance="{node}",reason="{why}"}}', "values": "2x20"}
+        for node, why in (("n1", "nat"), ("n2", "fault"))
+    ]
+    summary = "2 paths from n2 take a relay, because their own tunnels fail."
+    alert = {
+        "exp_labels": {"instance": "n2", "reason": "fault", "severity": "warning"},
+        "exp_annotations": {"summary": summary},
+    }
+    expected = [
+        {"eval_time": time, "alertname": "WeavePathRelayed", "exp_alerts": alerts}
+        for time, alerts in (("9m", []), ("11m", [alert]))
+    ]
+    test = {"interval": "1m", "input_series": series, "alert_rule_test": expected}
+    path = tmp_path / "test.yaml"
+    path.write_text(yaml.safe_dump({"rule_files": [str(ALERTS)], "tests": [test]}))
+
+    command = ["promtool", "test", "rules", str(path)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
 def scrape(node: Node) -> str:
     """The page with all metrics. Empty while nothing serves it."""
     return node.exec(["curl", "-sSf", f"http://{node.address}:{PORT}/metrics"]).stdout
