@@ -190,6 +190,7 @@ async def test_page_gets_the_label_and_the_milliseconds_of_a_path() -> None:
             "transport": "wireguard",
             "state": "established",
             "via": "",
+            "is_nat_relay": False,
             "is_encrypted": True,
             "mtu": 1450,
             "round_trip_ms": 0.4,

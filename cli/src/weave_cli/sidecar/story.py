@@ -9,9 +9,9 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2, router_pb2
 from weave_cli.console import text
-from weave_cli.diagnosis.states import LIVE, path_state, takes_spare_port
-from weave_cli.sources.answers import Answers, nicknames_of
-from weave_client import read_path
+from weave_cli.diagnosis.states import BEHIND_NAT, LIVE, is_relayed, path_state, takes_spare_port
+from weave_cli.sources.answers import Answers, nicknames_of, paths_of
+from weave_client import Path, read_path
 from weave_model.problem import Problem, Severity
 
 
@@ -36,7 +36,7 @@ class Story:
         self._nicknames = nicknames_of(answers) or self._nicknames
         parts: dict[str, list[Line]] = {}
         if answers.gossip is not None:
-            parts["mesh"] = list(_mesh(answers.gossip))
+            parts["mesh"] = list(_mesh(answers.gossip, paths_of(answers)))
         if answers.ipam is not None:
             parts["ranges"] = list(_ranges(answers.ipam))
         if answers.router is not None:
@@ -52,13 +52,16 @@ class Story:
         return [line for part in parts for line in parts[part] if line not in told.get(part, ())]
 
 
-def _mesh(gossip: gossip_pb2.GetStatusResponse) -> Iterator[Line]:
+def _mesh(gossip: gossip_pb2.GetStatusResponse, paths: Sequence[Path]) -> Iterator[Line]:
     yield Line(f"Our name is {text.peer(gossip.name, gossip.nickname)}")
     yield Line(f"Links between peers are {'encrypted' if gossip.encrypted else 'unencrypted'}")
     others = [peer for peer in gossip.peers if peer.name != gossip.name]
     yield Line(f"Other peers: {sum(peer.reachable for peer in others)} of {len(others)} reachable")
+    by_peer = {path.peer: path for path in paths}
     for link in gossip.connections:
-        if link.state not in LIVE and link.last_error:
+        if is_relayed(link, by_peer.get(link.peer)):
+            yield Line(f"->[{link.address}] needs no mesh link: {BEHIND_NAT}")
+        elif link.state not in LIVE and link.last_error:
             yield Line(f"->[{link.address}] no mesh link: {link.last_error}")
 
 
@@ -82,6 +85,7 @@ def _data_path(
             f"MTU {path.mtu}" if path.mtu else "",
             f"via {text.peer(path.via, nicknames.get(path.via, ''))}" if path.via else "",
             f"port {path.udp_port}" if takes_spare_port(path) else "",
+            BEHIND_NAT if path.is_nat_relay else "",
             path.not_encrypted_reason,
         ]
         yield Line(", ".join(filter(None, words)))

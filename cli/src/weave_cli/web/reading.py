@@ -92,12 +92,13 @@ def _links(
 
 
 def _limits(paths: Mapping[str, documents_pb2.Paths], nodes: Sequence[Node]) -> Iterator[Limit]:
-    """Only those between reachable nodes. A node that is gone has no path from anywhere."""
+    """Only those between reachable nodes. A node that is gone has no path from anywhere, and a
+    relay between two nodes behind NAT is normal."""
     reachable = {node.peer for node in nodes if node.is_reachable}
     for source in sorted(reachable & paths.keys()):
         for exception in paths[source].exceptions:
             destination = exception.peer.hex(":")
-            if destination in reachable:
+            if destination in reachable and not exception.nat_relay:
                 yield Limit(source, destination, exception.mtu)
 
 

@@ -95,6 +95,7 @@ def _for_page(path: Path) -> dict[str, object]:
         "transport": path.transport,
         "state": path_state(path),
         "via": path.via,
+        "is_nat_relay": path.is_nat_relay,
         "is_encrypted": path.is_encrypted,
         "mtu": path.mtu,
         "round_trip_ms": round(path.round_trip.total_seconds() * 1000, 1),

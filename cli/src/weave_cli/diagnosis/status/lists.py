@@ -9,7 +9,14 @@ from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave_cli.console import text
 from weave_cli.diagnosis import mismatches
-from weave_cli.diagnosis.states import LIVE, link_state, path_kind, takes_spare_port
+from weave_cli.diagnosis.states import (
+    BEHIND_NAT,
+    LIVE,
+    is_relayed,
+    link_state,
+    path_kind,
+    takes_spare_port,
+)
 from weave_cli.sources.answers import Answers, nicknames_of, paths_of
 from weave_client import Path
 
@@ -100,6 +107,9 @@ def _connection_info(
         # As in Weave Net, this word is about packets of pods.
         pods = f"{_encrypted(path.is_encrypted):<11} " if path else ""
         return " ".join([f"{pods}{path_kind(path):<6} {name}", *attributes])
+    if path and is_relayed(connection, path):
+        start = f"{_encrypted(path.is_encrypted):<11} {path.label:<6} {name}"
+        return " ".join([start, *_path_attributes(path, nicknames)])
     if not connection.last_error:
         return name
     if connection.next_try_unix_s < 0:
@@ -122,6 +132,8 @@ def _path_attributes(path: Path, nicknames: Mapping[str, str]) -> list[str]:
         attributes.append(f"loss={path.loss_percent}%")
     if path.via:
         attributes.append(f"via={text.peer(path.via, nicknames.get(path.via, ''))}")
+    if path.is_nat_relay:
+        attributes.append(f"({BEHIND_NAT})")
     if path.is_trusted:
         attributes.append("(trusted subnet)")
     return attributes + reasons

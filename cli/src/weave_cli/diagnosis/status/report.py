@@ -18,7 +18,7 @@ from weave.router.v1 import router_pb2
 from weave_cli.console import text
 from weave_cli.diagnosis import egress
 from weave_cli.diagnosis.problem_list import as_entry, problem_list
-from weave_cli.diagnosis.states import LIVE, link_state, path_kind, path_state
+from weave_cli.diagnosis.states import LIVE, is_relayed, link_state, path_kind, path_state
 from weave_cli.sources.answers import Answers, failures_of, stale_policies
 from weave_client import Path, read_path
 from weave_model.prefix import Prefix
@@ -114,7 +114,7 @@ def _peer(peer: gossip_pb2.GetStatusResponse.PeerLinks) -> Json:
 
 
 def _connection(connection: gossip_pb2.Connection, path: Path | None) -> Json:
-    is_live = connection.state in LIVE
+    is_live = connection.state in LIVE or is_relayed(connection, path)
     live = f"{path_kind(path)} {connection.peer}".strip()
     return {
         "Address": connection.address,
@@ -181,6 +181,7 @@ def _data_path(router: router_pb2.GetStatusResponse | None) -> Json:
                 "LossPercent": path.loss_percent,
                 "LastError": path.fault,
                 "Cause": path.cause.value,
+                "AcrossNAT": path.is_across_nat,
                 "Encrypted": path.is_encrypted,
                 "NotEncryptedReason": path.not_encrypted_reason,
                 "Trusted": path.is_trusted,

@@ -10,8 +10,10 @@ from weave.router.v1 import documents_pb2
 from weave_cli.console import text
 from weave_cli.diagnosis.problem_list import problem_list
 from weave_cli.diagnosis.states import (
+    BEHIND_NAT,
     PATH_LABELS,
     PATH_STATES,
+    RELAYED,
     SPARE_PORT,
     STATES,
     state_name,
@@ -48,8 +50,9 @@ def _mesh(answers: Answers) -> list[str]:
     gossip = answers.gossip
     if gossip is None:
         return [text.field("Mesh", answers.problems["gossip"])]
-    states = [state_name(connection) for connection in gossip.connections]
-    by_state = text.counted([(states.count(name), name) for name in STATES.values()])
+    paths = {path.peer: path for path in paths_of(answers)}
+    states = [state_name(each, paths.get(each.peer)) for each in gossip.connections]
+    by_state = text.counted([(states.count(name), name) for name in (*STATES.values(), RELAYED)])
     links = [link.established for peer in gossip.peers for link in peer.links]
     by_link = text.counted([(links.count(True), "established"), (links.count(False), "pending")])
     lines = [
@@ -109,6 +112,10 @@ def _data_path(answers: Answers) -> list[str]:
         lines.append(text.field("FastPath", state))
     if router.migration_from:
         lines.append(text.field("Migration", f"from {' '.join(router.migration_from)}"))
+    if relayed := sum(path.is_nat_relay for path in paths):
+        lines.append(
+            text.field("NAT", f"{relayed} of {len(paths)} paths take a relay: {BEHIND_NAT}")
+        )
     if spare := sum(map(takes_spare_port, paths)):
         used = f"UDP {SPARE_PORT} on {spare} of {len(paths)} paths: open the usual ports"
         lines.append(text.field("SparePort", used))

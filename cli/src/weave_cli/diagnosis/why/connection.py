@@ -101,6 +101,9 @@ def steps(case: Case) -> Iterator[Step]:
         answers = "accepts a connection of" if case.protocol else "answers a ping of"
         text = f"{case.target} {answers} {case.source}"
         yield passes(PART, text)
+        if _misses_tunnel(case):
+            text = f"{case.destination} is behind NAT, but {_gone(trace.response.sent)}"
+            yield unclear(PART, f"{text}: another machine with this address may have answered")
         return
     is_ping = not case.protocol and trace.response.sent.end == Packet.END_LEFT
     if is_ping and case.destination.place is Place.OUTSIDE:
@@ -176,6 +179,10 @@ def _reply(case: Case, trace: Trace) -> Step:
             return stops(PART, text, advice)
         case reply if not sent.end:
             return _unseen(case, sent, is_silent=reply == Response.REPLY_SILENT)
+        case _ if _misses_tunnel(case):
+            node = nickname(case.answers, case.destination.peer)
+            text = f"{node} is behind NAT, and the tunnel does not carry its address: {_gone(sent)}"
+            return stops(PART, text, "See `weave status` on both nodes")
         case Response.REPLY_REFUSED:
             refusal = _refusal(case, sent)
             return far_router(case, refusal.text) if case.is_far_router_down else refusal
@@ -249,11 +256,26 @@ def _silence(case: Case, trace: Trace) -> Step:
 
 
 def _beyond(case: Case, text: str) -> Step:
+    if case.path_behind_nat(case.destination):
+        node = nickname(case.answers, case.destination.peer)
+        return stops(PART, text, f"Look at the program and at the firewall of {node}")
     if found := egress.choice(case):
         gateway = found.gateway
         advice = f"Check that {name_of(gateway.peer)} reaches it, and that {gateway.address} may"
         return stops(PART, text, f"{advice} connect there and gets the answers")
     return far_router(case, text) if case.is_far_router_down else stops(PART, text, _ROUTES)
+
+
+def _misses_tunnel(case: Case) -> bool:
+    """Whether the packet to a node behind NAT has left on the underlay, which cannot lead there."""
+    path = case.path_behind_nat(case.destination)
+    if path is None or case.trace is None:
+        return False
+    sent, tunnels = (
+        case.trace.response.sent,
+        (path.device, path.tunnel_device, path.wireguard_device),
+    )
+    return sent.end == Packet.END_LEFT and sent.interface not in tunnels
 
 
 def _is_lost_there(trace: Trace) -> bool:

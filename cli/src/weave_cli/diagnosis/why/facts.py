@@ -186,6 +186,11 @@ class Case:
         """The node with a pod, in a sentence."""
         return nickname(self.answers, end.peer) if end.place is Place.REMOTE_POD else "this node"
 
+    def path_behind_nat(self, end: End) -> Path | None:
+        """The path to a node whose address only the tunnel reaches. None: it is another end."""
+        path = path_to(self.answers, end.peer) if end.place is Place.REMOTE_NODE else None
+        return path if path and path.behind_nat else None
+
     @property
     def ends(self) -> tuple[End, End]:
         """Source and destination."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from weave_cli.diagnosis.why.facts import Case, End, Place
 from weave_client import Cause, Path
+from weave_model import nat_remedies
 from weave_model.footprint import FOOTPRINT
 
 # Words of the router and of `weave verify` for ENETUNREACH.
@@ -17,6 +18,9 @@ _OF_PATHS = {
     Cause.TOO_NARROW: "Raise the MTU of the network between the two nodes",
     Cause.REFUSED_HERE: _OWN_FIREWALL,
     Cause.PROBES_REFUSED: _OWN_FIREWALL,
+    Cause.NAT_UNENCRYPTED: nat_remedies.ENCRYPT,
+    Cause.NAT_WITHOUT_RELAY: nat_remedies.ADD_RELAY,
+    Cause.NAT_BLOCKED: nat_remedies.OPEN_PORTS,
 }
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.console import text
-from weave_cli.diagnosis.states import takes_spare_port
+from weave_cli.diagnosis.states import BEHIND_NAT, takes_spare_port
 from weave_cli.diagnosis.why import masquerade, offline, remedies
 from weave_cli.diagnosis.why.connection import far_router
 from weave_cli.diagnosis.why.facts import Case, End, Place, nickname, path_to
@@ -153,7 +153,7 @@ def path(case: Case) -> Iterator[Step]:
         yield from _path_without_router(case, offline.path(case, case.hop))
         return
     for end in case.ends:
-        if end.place is not Place.REMOTE_POD:
+        if end.place is not Place.REMOTE_POD and not case.path_behind_nat(end):
             continue
         name, told = nickname(case.answers, end.peer), path_to(case.answers, end.peer)
         if told is None:
@@ -198,6 +198,8 @@ def _path(case: Case, name: str, found: Path, advice: str) -> Step:
                 f"packets of pods do not reach {name}, but its agent answers: {found.fault}",
                 advice,
             )
+        if found.cause is Cause.NAT_WITHOUT_RELAY:
+            return stops("path", f"{name} is unreachable: {found.fault}", f"Check {name}. {advice}")
         return stops(
             "path",
             f"{name} is unreachable: neither its agent nor its tunnel answers",
@@ -210,6 +212,7 @@ def _path(case: Case, name: str, found: Path, advice: str) -> Step:
         if found.via
         else f"by the {found.label} path"
     )
+    way += f", because {BEHIND_NAT}" if found.is_nat_relay else ""
     way += f" on UDP {found.udp_port}" if takes_spare_port(found) else ""
     trip = f", {text.rtt(found.round_trip.total_seconds())}" if found.round_trip else ""
     lost = f"; {found.loss_percent} % of the test packets are lost" if found.loss_percent else ""

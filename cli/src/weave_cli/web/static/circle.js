@@ -68,6 +68,7 @@ function disturbed(state, limit, places) {
 function pathText(state, path, from, to) {
   const hasFailed = path.state === "failed";
   const details = hasFailed ? [] : [
+    path.is_nat_relay ? "due to NAT" : "",
     path.is_encrypted ? "encrypted" : "",
     path.round_trip_ms ? `${path.round_trip_ms} ms` : "",
     path.mtu ? `MTU ${path.mtu}` : "",

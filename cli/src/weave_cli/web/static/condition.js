@@ -18,8 +18,8 @@ function condition(node, path, narrow) {
   if (!node.is_reachable) return { kind: "bad", word: "unreachable" };
   if (node.is_self) return { kind: "good", word: "this node" };
   if (path?.state === "failed") return { kind: "bad", word: "no path for pods" };
-  if (path?.kind === "relay") return { kind: "fair", word: "only through a relay" };
+  if (path?.kind === "relay" && !path.is_nat_relay) return { kind: "fair", word: "only through a relay" };
   if (path?.fault) return { kind: "fair", word: path.fault };
   if (narrow.has(node.peer)) return { kind: "fair", word: "a path to another node is disturbed" };
-  return { kind: "good", word: "reachable" };
+  return { kind: "good", word: path?.is_nat_relay ? "reachable through a relay, due to NAT" : "reachable" };
 }

@@ -18,7 +18,7 @@ export function paths(state, selected, select) {
     <p class="legend">ms: round-trip time. Lost: of the latest test packets.</p>`;
 }
 
-const isDisturbed = (path) => Boolean(path.fault || path.via || path.state === "failed");
+const isDisturbed = (path) => Boolean(path.fault || (path.via && !path.is_nat_relay) || path.state === "failed");
 
 function row(state, path, isSelected, select) {
   const hasFailed = path.state === "failed";
@@ -27,7 +27,7 @@ function row(state, path, isSelected, select) {
     <tr class=${isSelected ? "chosen" : ""}>
       <td><button class="plain" @click=${() => select(path.peer)}>${nameOf(state, path.peer)}</button></td>
       <td>${hasFailed ? html`<span class="bad">✕ none</span>` : html`
-        ${path.via ? html`<span class="fair">▲ ${way}</span>` : way}${path.is_encrypted ? ", encrypted" : nothing}`}</td>
+        ${path.is_nat_relay ? `${way}, due to NAT` : path.via ? html`<span class="fair">▲ ${way}</span>` : way}${path.is_encrypted ? ", encrypted" : nothing}`}</td>
       <td class="number">${path.round_trip_ms || "–"}</td>
       <td class="number">${path.mtu || "–"}</td>
       <td class="number">${path.loss_percent ? html`<span class="fair">${path.loss_percent} %</span>` : hasFailed ? "–" : "0 %"}</td>
