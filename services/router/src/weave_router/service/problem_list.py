@@ -20,7 +20,9 @@ _ACCEPT_PROBES = "Accept ICMP and ICMPv6 on the tunnel devices, so that the rout
 _ENCRYPTION = "Run `weave encryption status` on both nodes, which gives the reason for each peer"
 
 REMEDIES: Mapping[str, str] = {
-    "address-claimed-twice": "Give each node its own address, or remove the peer that is gone",
+    "address-claimed-twice": (
+        "Give each node its own address, also across sites, or remove the peer that is gone"
+    ),
     "address-missing": "Give the node this address again, or change --underlay-address of gossip",
     "cluster-range": "Make the pod CIDR of the cluster and the range of weave-net agree",
     "forward-blocked": "Let the host's firewall and routes pass the forwarded packets of pods",
