@@ -502,3 +502,15 @@ async def test_prefix_of_our_pod_links_needs_no_cluster_cidr(server, tmp_path, p
     await agent(server, tmp_path, OLD).start((), ())
 
     assert not cluster_ranges.read(tmp_path).warnings
+
+
+@pytest.mark.parametrize("calls_service", [True, False])
+async def test_router_learns_each_port_that_leads_to_the_api_server(
+    server, tmp_path, calls_service
+):
+    host, port = server.client().endpoint
+    (tmp_path / "gossip").mkdir(exist_ok=True)
+
+    await agent(server, tmp_path, api_address=host if calls_service else "").start((), ())
+
+    assert set(cluster_ranges.read(tmp_path).api_ports) == {6443, 6443 if calls_service else port}

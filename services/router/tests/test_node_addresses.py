@@ -102,13 +102,57 @@ def test_peer_without_a_working_path_is_not_probed(state):
     assert probed(Answer.NONE, path(state=state, is_across_nat=True)).unreached() == set()
 
 
-@pytest.mark.parametrize(("is_across_nat", "left"), [(True, {HOME}), (False, set())])
-def test_failed_tunnel_keeps_the_address_only_across_nat(is_across_nat, left):
-    reach = probed(Answer.NONE)
+def test_failed_tunnel_keeps_its_address_until_the_underlay_answers():
+    reach = probed(Answer.NONE, path())
 
-    reach.follow({HOME: OTHER}, {OTHER: path(state=PathState.FAILED, is_across_nat=is_across_nat)})
+    reach.follow({HOME: OTHER}, {OTHER: path(state=PathState.FAILED)})
 
-    assert reach.unreached() == left
+    assert reach.unreached() == {HOME}
+    assert reach.take_due(11, 8) == [HOME]
+    reach.learn_answer(HOME, Answer.NODE, 11)
+    assert reach.unreached() == set()
+
+
+@pytest.mark.parametrize("answer", [Answer.NODE, Answer.REFUSAL])
+def test_no_stranger_takes_the_address_of_a_peer_behind_nat_out_of_the_tunnel(answer):
+    reach = probed(Answer.NONE, path(is_across_nat=True, is_behind_nat=True))
+
+    reach.learn_answer(HOME, answer, 20)
+
+    assert (reach.unreached(), reach.take_due(1e9, 8)) == ({HOME}, [])
+
+
+@pytest.mark.parametrize(("is_across_nat", "taken"), [(True, {HOME}), (False, set())])
+def test_one_lost_probe_is_enough_only_across_nat(is_across_nat, taken):
+    reach = Reach()
+    reach.follow({HOME: OTHER}, {OTHER: path(is_across_nat=is_across_nat)})
+
+    reach.learn_answer(HOME, Answer.NONE, 0)
+
+    assert reach.unreached() == taken
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_probed"),
+    [("192.168.2.2", "fd00:2::2", False), ("fd00:2::2", "192.168.2.2", True)],
+)
+def test_only_a_tunnel_over_ipv4_shows_one_network_for_both_families(first, second, is_probed):
+    """A home may have IPv6 without NAT. A firewall may close IPv6 on purpose."""
+    reach, both = Reach(), (Prefix.parse(first), Prefix.parse(second))
+    straight = replace(path(both[0], Path()), underlay=both)
+
+    reach.follow(dict.fromkeys(both, OTHER), {OTHER: straight})
+
+    assert reach.take_due(0, 8) == [both[1]] * is_probed
+
+
+def test_first_probes_come_before_repeated_ones():
+    reach, addresses = Reach(), [Prefix.parse(f"192.168.{n}.2") for n in range(3)]
+    reach.follow(dict.fromkeys(addresses, OTHER), {OTHER: path()})
+
+    for now, address in zip((0, 10, 20), addresses, strict=True):
+        assert reach.take_due(now, 1) == [address]
+        reach.learn_answer(address, Answer.NONE, now)
 
 
 def test_probes_become_rare_and_begin_again_with_another_path():

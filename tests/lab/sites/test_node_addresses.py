@@ -2,10 +2,13 @@
 
 import socket
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
 from tests.debian_kernel.underlay import captured
+from tests.disturbances.programs import programs_in
+from tests.kernel.namespaces import Netns
 from tests.lab.encryption.encrypted_lab import PATIENCE_S, start, wire
 from tests.lab.kubernetes import Cluster
 from tests.lab.sites.sites import (
@@ -210,6 +213,25 @@ def test_new_network_of_the_host_takes_its_addresses_back(lab):
     finally:
         run(n1, "ip link delete lan")
     wait_until(lambda: not problems(n1))
+
+
+def test_relay_with_firewalld_as_the_manual_sets_it_up(lab):
+    n1, n2, _ = lab.nodes()
+    page = (Path(__file__).parents[3] / "docs/firewalls.md").read_text()
+    commands = [line for line in page.splitlines() if line.startswith("firewall-cmd")]
+    commands.insert(0, "firewall-cmd --permanent --zone=trusted --add-source=fd00:32::/48")
+
+    with programs_in(Netns(n1.layout.netns)) as programs:
+        programs.start("firewalld")
+        programs.run("; ".join(commands[:5]))
+        wait_until(lambda: all(ask(n1, address) for address in N2))
+        assert not ask(n2, N3[0])
+
+        programs.run("; ".join(commands[5:]))
+
+        wait_until(lambda: tuple(ask(n2, address) for address in N3) == N2, 20)
+        assert not ask(n2, N1[0])
+        programs.stop("firewalld")
 
 
 def test_sites_with_the_same_lan_keep_their_own():

@@ -102,6 +102,11 @@ class ApiClient:
             )
         return cls(host, int(port), account_dir)
 
+    @property
+    def endpoint(self) -> tuple[str, int]:
+        """The host and the port that the client calls."""
+        return self._host, self._port
+
     async def request(
         self, method: str, path: str, body: Body = None, *, kind: str = "application/json"
     ) -> Object:

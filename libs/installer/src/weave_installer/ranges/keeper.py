@@ -83,6 +83,9 @@ class RangeKeeper:
         self._coordination = coordination
         self._config = config
         self._api_addresses = prefixes(api_address)
+        host, port = api.endpoint
+        # Without the Service, the agent may call a proxy at another port.
+        self._api_ports = () if host == api_address else (port,)
         self._ranges: Ranges = ()
         self._may_replace = False
         self._is_surveyed = False
@@ -355,7 +358,8 @@ class RangeKeeper:
 
     def _tell(self, ranges: cluster_ranges.ClusterRanges) -> None:
         ranges = replace(ranges, reserved=self._old.reserved, old_pods=self._old.here)
-        self._told = ranges = replace(ranges, served_pods=self._served)
+        api_ports = tuple(sorted({*ranges.api_ports, *self._api_ports}))
+        self._told = ranges = replace(ranges, served_pods=self._served, api_ports=api_ports)
         if self._contradiction:
             warning: cluster_ranges.Mismatch = "cluster-range", self._contradiction
             ranges = replace(ranges, warnings=(*ranges.warnings, warning))

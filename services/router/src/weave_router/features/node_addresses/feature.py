@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _STEP_S = 1.0
 # Each probe has up to three sockets.
-_PROBES_AT_ONCE = 32
+_PROBES_AT_ONCE = 64
 
 log = logging.getLogger(__name__)
 

@@ -51,11 +51,12 @@ class _Way:
     """What the path to a peer shows. Each change is a reason for a probe."""
 
     peer: PeerName
-    state: PathState
+    is_working: bool
     transport: Transport
     # The tunnel works at an address of the peer itself.
     is_straight: bool
     is_across_nat: bool
+    is_behind_nat: bool
     has_fault: bool
 
 
@@ -65,8 +66,19 @@ class _Doubt:
 
     way: _Way | None = None
     answer: Answer | None = None
+    # How often the answer has come again on this way.
     repeats: int = 0
+    # The probes have shown that no host has the address.
+    is_silent: bool = False
     probe_at: float = -inf
+
+    @property
+    def needs_probes(self) -> bool:
+        """Without a working path, silence may mean that the peer is off. Where NAT hides the peer,
+        a later answer comes from a stranger, who must not get the packets."""
+        if self.way is None:
+            return False
+        return not self.way.is_behind_nat if self.is_silent else self.way.is_working
 
 
 class Reach:
@@ -74,7 +86,7 @@ class Reach:
 
     def __init__(self, unreached: Iterable[Prefix] = ()) -> None:
         """`unreached` are the addresses that the former process has sent into the tunnel."""
-        self._doubts = {address: _Doubt(answer=Answer.NONE) for address in unreached}
+        self._doubts = {each: _Doubt(answer=Answer.NONE, is_silent=True) for each in unreached}
         self._routes: list[HostRoute] = []
 
     def follow(
@@ -87,12 +99,8 @@ class Reach:
             if path is None or _proves(path, address):
                 continue
             way, doubt = _way(peer, path), before.get(address) or _Doubt()
-            # Without NAT, the underlay is the first to work again. Behind it, packets stay in the
-            # tunnel, because they would leave in plaintext for nothing.
-            if way.state is PathState.FAILED and not way.is_across_nat:
-                continue
             if way != doubt.way:
-                doubt = _Doubt(way, doubt.answer)
+                doubt = _Doubt(way, doubt.answer, is_silent=doubt.is_silent)
             self._doubts[address] = doubt
 
     def learn_routes(self, found: Iterable[HostRoute]) -> None:
@@ -100,12 +108,13 @@ class Reach:
         self._routes = [each for each in found if each.destination.length > _DEFAULT_LENGTH]
 
     def take_due(self, now: float, limit: int) -> list[Prefix]:
-        """Returns some addresses to probe. Each waits for `learn_answer` from now on."""
-        due = [
-            address
+        """Returns the addresses that have waited longest for a probe."""
+        waiting = sorted(
+            (doubt.probe_at, address)
             for address, doubt in self._doubts.items()
-            if doubt.probe_at <= now and doubt.way and doubt.way.state is PathState.ESTABLISHED
-        ][:limit]
+            if doubt.probe_at <= now and doubt.needs_probes
+        )
+        due = [address for _, address in waiting[:limit]]
         for address in due:
             self._doubts[address].probe_at = now + _LONGEST_PAUSE_S
         return due
@@ -113,11 +122,13 @@ class Reach:
     def learn_answer(self, address: Prefix, answer: Answer, now: float) -> None:
         """Takes the result of a probe."""
         doubt = self._doubts.get(address)
-        if doubt is None or doubt.way is None or doubt.way.state is not PathState.ESTABLISHED:
-            # The peer may have failed, and that says nothing about the underlay.
+        if doubt is None or doubt.way is None or not doubt.needs_probes:
             return
         doubt.repeats = min(doubt.repeats + 1, 16) if answer is doubt.answer else 0
         doubt.answer = answer
+        # In one network, a moment of loss must not change the rules of all nodes.
+        is_sure = doubt.is_silent or doubt.way.is_across_nat or doubt.repeats > 0
+        doubt.is_silent = answer is Answer.NONE and is_sure
         pause_s = min(_FIRST_PAUSE_S * 2**doubt.repeats, _LONGEST_PAUSE_S)
         doubt.probe_at = inf if answer is Answer.NODE and doubt.way.is_straight else now + pause_s
 
@@ -131,7 +142,7 @@ class Reach:
         return frozenset(
             address
             for address, doubt in self._doubts.items()
-            if doubt.answer is Answer.NONE and not self._route(address) and not _is_public(address)
+            if doubt.is_silent and not self._route(address) and not _is_public(address)
         )
 
     def obstacles(self) -> Iterator[Obstacle]:
@@ -139,13 +150,11 @@ class Reach:
         unreached = self.unreached()
         for address, doubt in sorted(self._doubts.items()):
             way, answer = doubt.way, doubt.answer
-            if not (way and answer and doubt.repeats) or way.state is not PathState.ESTABLISHED:
+            if not (way and way.is_working and answer) or address in unreached:
                 continue
             # Without NAT, a refusal comes from the peer, and a fault of its path explains silence.
-            is_lost = answer is Answer.NONE and not way.has_fault
-            if way.is_across_nat:
-                is_lost = answer is not Answer.NODE
-            if is_lost and address not in unreached:
+            is_taken = answer is Answer.REFUSAL and doubt.repeats > 0 and way.is_across_nat
+            if is_taken or (doubt.is_silent and (way.is_across_nat or not way.has_fault)):
                 yield Obstacle(way.peer, address, answer, self._route(address))
 
     def _route(self, address: Prefix) -> HostRoute | None:
@@ -155,9 +164,15 @@ class Reach:
 
 def _way(peer: PeerName, path: PeerPath) -> _Way:
     health = path.health
-    is_straight = _working_address(path) in path.underlay
-    has_fault = health.cause is not None
-    return _Way(peer, health.state, path.transport, is_straight, health.is_across_nat, has_fault)
+    return _Way(
+        peer,
+        is_working=health.state is PathState.ESTABLISHED,
+        transport=path.transport,
+        is_straight=_working_address(path) in path.underlay,
+        is_across_nat=health.is_across_nat,
+        is_behind_nat=health.is_behind_nat,
+        has_fault=health.cause is not None,
+    )
 
 
 def _working_address(path: PeerPath) -> Prefix | None:
@@ -167,8 +182,14 @@ def _working_address(path: PeerPath) -> Prefix | None:
 
 
 def _proves(path: PeerPath, address: Prefix) -> bool:
+    working = _working_address(path)
+    if working is None or working not in path.underlay:
+        return False
+    if working.family is Family.IPV4 and not path.health.is_across_nat:
+        # The nodes share one network. If IPv6 does not pass there, a firewall has closed it.
+        return True
     # In the place of NAT, a home router has a firewall for IPv6, which passes only answers.
-    return _working_address(path) == address and not _GLOBAL_IPV6.contains(address)
+    return working == address and not _GLOBAL_IPV6.contains(address)
 
 
 def _is_public(address: Prefix) -> bool:

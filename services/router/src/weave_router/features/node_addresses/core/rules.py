@@ -57,8 +57,13 @@ class Rules:
         # Inside WireGuard, a peer sends its tunnel packets from its InternalIP, too.
         arriving = self._each(f"iifname {tunnels} {{from_node}} {{to_no_pod}} goto node_arrived")
         # The mark of an arriving packet has done its work.
-        forwarded = [f"{_IS_MARKED} {_CLEARED}", *self._each("{to_node} goto node_forwarded")]
-        own = self._each("{to_node} goto node_own")
+        forwarded = [f"{_IS_MARKED} {_CLEARED}", *self._each("{to_node} jump node_forwarded")]
+        own = self._each("{to_node} jump node_own")
+        # These apply also if the address has left the sets, so that no plaintext leaves for it.
+        labelled = [
+            f"ct label {_REQUESTS} ct direction original {_MARKING}",
+            f"ct label {_ANSWERS} ct direction reply {_MARKING}",
+        ]
         return Addition(
             "node addresses",
             sets={
@@ -77,13 +82,14 @@ class Rules:
             chains=[
                 Chain("node_arrived", [f"ct state new ct label set {_ANSWERS}", _MARKING]),
                 Chain("node_opening", self._opening()),
-                Chain("node_marking", _marking()),
                 Chain("node_forwarded", _forwarded()),
                 Chain("node_own", self._own()),
                 Chain("node_marked", _marked()),
                 Chain("nodes_arriving", arriving, hook("filter", "prerouting", _ARRIVING)),
-                Chain("nodes_forwarded", forwarded, hook("filter", "prerouting", _CHOICE)),
-                Chain("nodes_own", own, hook("route", "output", _CHOICE)),
+                Chain(
+                    "nodes_forwarded", forwarded + labelled, hook("filter", "prerouting", _CHOICE)
+                ),
+                Chain("nodes_own", own + labelled, hook("route", "output", _CHOICE)),
                 Chain("nodes_source", list(self._source()), hook("nat", "postrouting", _SOURCE)),
                 Chain(
                     "nodes_leaving",
@@ -116,8 +122,7 @@ class Rules:
             f"tcp dport {MESH_PORT} return",
             f"udp dport {_MESH_PORTS} return",
             f"udp sport {_MESH_PORTS} return",
-            # A connection from before these rules may have no room for a label.
-            *self._each(f"{{to_unreached}} ct label set {_REQUESTS} {_MARKING}"),
+            *self._each(f"{{to_unreached}} ct label set {_REQUESTS}"),
         ]
 
     def _own(self) -> list[str]:
@@ -132,7 +137,6 @@ class Rules:
             f"{strays} icmp type {{ {_ERRORS} }} {_MARKING}",
             f"{strays} icmpv6 type {{ {_ERRORS}, packet-too-big }} {_MARKING}",
             *self._each(f"ct state invalid {{to_unreached}} {_MARKING}"),
-            "goto node_marking",
         ]
 
     def _source(self) -> Iterator[str]:
@@ -154,14 +158,6 @@ def _forwarded() -> list[str]:
         f"ct state new iifgroup {naming.POD_GROUP} jump node_opening",
         "ct state new ct status dnat jump node_opening",
         f"ct state untracked iifgroup {naming.TUNNEL_GROUP} {_MARKING}",
-        "goto node_marking",
-    ]
-
-
-def _marking() -> list[str]:
-    return [
-        f"ct direction original ct label {_REQUESTS} {_MARKING}",
-        f"ct direction reply ct label {_ANSWERS} {_MARKING}",
     ]
 
 
