@@ -216,6 +216,7 @@ def test_new_network_of_the_host_takes_its_addresses_back(lab):
 
 
 def test_relay_with_firewalld_as_the_manual_sets_it_up(lab):
+    """Newer versions take no rule of the router. Here it is stopped, so that it adds none."""
     n1, n2, _ = lab.nodes()
     page = (Path(__file__).parents[3] / "docs/firewalls.md").read_text()
     commands = [line for line in page.splitlines() if line.startswith("firewall-cmd")]
@@ -223,15 +224,18 @@ def test_relay_with_firewalld_as_the_manual_sets_it_up(lab):
 
     with programs_in(Netns(n1.layout.netns)) as programs:
         programs.start("firewalld")
-        programs.run("; ".join(commands[:5]))
-        wait_until(lambda: all(ask(n1, address) for address in N2))
+        programs.run("; ".join(commands[:4]))
+        wait_until(lambda: all(ask(n1, address) for address in N2) and ask(n2, N3[0]))
+        n1.stop("router")
+        programs.run("firewall-cmd --reload")
         assert not ask(n2, N3[0])
 
-        programs.run("; ".join(commands[5:]))
+        programs.run("; ".join(commands[4:]))
 
         wait_until(lambda: tuple(ask(n2, address) for address in N3) == N2, 20)
         assert not ask(n2, N1[0])
         programs.stop("firewalld")
+    start(n1)
 
 
 def test_sites_with_the_same_lan_keep_their_own():
