@@ -18,7 +18,9 @@ def write(folder: Path, addresses: list[str]) -> None:
     """Writes ca.crt, api.crt and api.key for these addresses, and sa.key and sa.pub for tokens."""
     authority, server, tokens = (_key() for _ in range(3))
     ca = _certificate("cluster", authority, "cluster", authority, [])
-    api = _certificate("kube-apiserver", server, "cluster", authority, addresses)
+    names: list[x509.GeneralName] = [x509.IPAddress(ip_address(each)) for each in addresses]
+    names.append(x509.DNSName("kubernetes.default.svc"))
+    api = _certificate("kube-apiserver", server, "cluster", authority, names)
     (folder / "ca.crt").write_bytes(ca.public_bytes(serialization.Encoding.PEM))
     (folder / "api.crt").write_bytes(api.public_bytes(serialization.Encoding.PEM))
     (folder / "api.key").write_bytes(_private(server))
@@ -27,6 +29,15 @@ def write(folder: Path, addresses: list[str]) -> None:
         serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     (folder / "sa.pub").write_bytes(public)
+
+
+def of_service(name: str) -> tuple[bytes, bytes]:
+    """The certificate of a new authority, and a certificate for this DNS name with its key."""
+    authority, server = _key(), _key()
+    ca = _certificate("services", authority, "services", authority, [])
+    own = _certificate(name, server, "services", authority, [x509.DNSName(name)])
+    pem = serialization.Encoding.PEM
+    return ca.public_bytes(pem), own.public_bytes(pem) + _private(server)
 
 
 def _key() -> rsa.RSAPrivateKey:
@@ -42,7 +53,11 @@ def _private(key: rsa.RSAPrivateKey) -> bytes:
 
 
 def _certificate(
-    subject: str, key: rsa.RSAPrivateKey, issuer: str, signer: rsa.RSAPrivateKey, hosts: list[str]
+    subject: str,
+    key: rsa.RSAPrivateKey,
+    issuer: str,
+    signer: rsa.RSAPrivateKey,
+    names: list[x509.GeneralName],
 ) -> x509.Certificate:
     now = datetime.now(timezone.utc)  # noqa: TID251, UP017 - certificates live by the wall clock
     builder = (
@@ -53,11 +68,9 @@ def _certificate(
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(hours=1))
         .not_valid_after(now + timedelta(days=2))
-        .add_extension(x509.BasicConstraints(ca=not hosts, path_length=None), critical=True)
+        .add_extension(x509.BasicConstraints(ca=not names, path_length=None), critical=True)
     )
-    if hosts:
-        names: list[x509.GeneralName] = [x509.IPAddress(ip_address(host)) for host in hosts]
-        names.append(x509.DNSName("kubernetes.default.svc"))
+    if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return builder.sign(signer, hashes.SHA256())
 

@@ -212,7 +212,7 @@ class Cluster:
         node.folder.mkdir()
         for folder in (*boot.FOLDERS.values(), "manifests"):
             (node.folder / folder).mkdir()
-        ordinary_hosts.furnish(node)
+        self.furnish(node)
         (node.folder / "containerd.toml").write_text(
             containerd.configuration(Path("/var/lib/containerd"))
             + boot.plain_registry(REGISTRY, node.folder / "hosts")
@@ -223,17 +223,16 @@ class Cluster:
             run("cp", "--archive", str(copy_of.folder / "weave"), str(node.folder))
         self.power_on(node, images)
 
+    def furnish(self, node: KubeNode) -> None:
+        """Fills the disk of a new machine."""
+        ordinary_hosts.furnish(node)
+
     def power_on(self, node: KubeNode, images: str = "*.tar") -> None:
         """Boots a machine from its disk: namespaces, containerd with the images, and a kubelet."""
-        netns, veth = node.netns, f"{enclosure.LINKS}u{node.number}"
-        run("ip", "netns", "add", netns)
-        run("ip", "-n", netns, "link", "set", "lo", "up")
-        run("ip", "link", "add", veth, "type", "veth", "peer", "name", "eth0", "netns", netns)
-        run("ip", "link", "set", veth, "master", BRIDGE, "up")
-        run("ip", "-n", netns, "addr", "add", f"{node.address}/24", "dev", "eth0")
-        run("ip", "-n", netns, "link", "set", "eth0", "up")
-        run("ip", "-n", netns, "route", "add", "default", "via", HOST)
-        enter = ["nsenter", f"--net=/run/netns/{netns}"]
+        run("ip", "netns", "add", node.netns)
+        run("ip", "-n", node.netns, "link", "set", "lo", "up")
+        self.connect(node)
+        enter = ["nsenter", f"--net=/run/netns/{node.netns}"]
         run(*enter, "sysctl", "-qw", f"net.ipv4.ip_local_reserved_ports={HOST_NETWORK_PORTS}")
         self.lead_to_api_server(enter)
         script = node.folder / "boot.sh"
@@ -251,6 +250,10 @@ class Cluster:
             "private",
         ]
         spawn(node.folder / "boot.log", node.record, *enter, *private, "bash", str(script))
+
+    def connect(self, node: KubeNode) -> None:
+        """Gives a machine its link, its address and its default route."""
+        plug_in(node.netns, "eth0", node.address, HOST, f"{enclosure.LINKS}u{node.number}")
 
     def lead_to_api_server(self, enter: Sequence[str]) -> None:
         """Makes the Service of the API server work on a machine."""
@@ -307,6 +310,20 @@ class Cluster:
         """
         for name in ("controllers", "scheduler", "api"):
             end(FOLDER / f"{name}.process")
+
+
+def plug_in(netns: str, device: str, address: str, gateway: str, port: str) -> None:
+    """Connects a namespace to the underlay. `port` is the link's name on the bridge."""
+    run("ip", "link", "add", port, "type", "veth", "peer", "name", device, "netns", netns)
+    run("ip", "link", "set", port, "master", BRIDGE, "up")
+    configure(netns, device, address, gateway)
+
+
+def configure(netns: str, device: str, address: str, gateway: str) -> None:
+    """Gives a device its address in a /24, and the default route."""
+    run("ip", "-n", netns, "addr", "add", f"{address}/24", "dev", device)
+    run("ip", "-n", netns, "link", "set", device, "up")
+    run("ip", "-n", netns, "route", "add", "default", "via", gateway)
 
 
 def download_programs() -> None:

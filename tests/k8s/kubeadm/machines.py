@@ -76,6 +76,12 @@ class Machines(Cluster):
         (FOLDER / "bin").mkdir()
         (FOLDER / "bin/systemctl").write_text(_SYSTEMCTL)
         (FOLDER / "bin/systemctl").chmod(0o755)
+        self.write_images()
+        for node in self.nodes:
+            self.start_node(node)
+
+    def write_images(self):
+        """Each machine imports the files `*.tar`, and a control plane also `*.oci`."""
         tag = version()
         # It also brings the dynamic loader, which all programs need.
         base = with_libraries("nft")
@@ -85,8 +91,6 @@ class Machines(Cluster):
         for name in CONTROL_PLANE:
             files = base | {f"usr/bin/{name}": find(name).read_bytes()}
             oci.write_archive(self.images / f"{name}.oci", f"localhost/{name}:{tag}", files)
-        for node in self.nodes:
-            self.start_node(node)
 
     def boot_script(self, node, archives, runtime):
         (node.folder / "kubernetes").mkdir(exist_ok=True)

@@ -33,14 +33,21 @@ def prepared(cluster, tmp_path_factory):
 
 
 # Two suites that mostly wait run side by side. Their policies select only their own namespaces.
-@pytest.mark.parametrize(
+each_sample = pytest.mark.parametrize(
     "together",
     [[suites.netpol], [suites.cluster_policy, suites.cyclonus]],
     ids=lambda together: "+".join(suite.__name__ for suite in together),
 )
+
+
+@each_sample
 def test_sample_passes(prepared, together):
+    assert_sample_passes(prepared, together)
+
+
+def assert_sample_passes(cluster, together):
     with ThreadPoolExecutor() as pool:
-        results = list(pool.map(lambda run: run(prepared, LOGS, suites.Mode(quick=True)), together))
+        results = list(pool.map(lambda run: run(cluster, LOGS, suites.Mode(quick=True)), together))
 
     for each in results:
         print(f"{each.suite}: {len(each.names(Verdict.PASSED))} passed")

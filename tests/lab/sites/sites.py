@@ -20,7 +20,7 @@ from weave_lab.underlay import BRIDGE, ip_batch
 from weave_router.kernel.host.wireguard import WireguardDevices
 
 ENCRYPTED = {"WEAVE_PASSWORD": "five-boxing-wizards", "WEAVE_ENCRYPTION": "on"}
-_GATEWAY = """
+GATEWAY = """
 table inet gateway {
     chain outgoing {
         type nat hook postrouting priority srcnat
@@ -151,7 +151,7 @@ def _build(lab: Lab, site: Site) -> None:
             f"route add default via {UNDERLAY_IPV6}:{WIRE_HOST}",
         ],
     )
-    check([*site.enter(lab), "nft", "-f", "-"], stdin=_GATEWAY if site.masquerades else _ROUTER)
+    check([*site.enter(lab), "nft", "-f", "-"], stdin=GATEWAY if site.masquerades else _ROUTER)
     if not site.masquerades:
         _route_to(lab, site)
     for node in map(lab.node, site.nodes):
