@@ -11,6 +11,7 @@ nav:
       - Try it on kind: kind.md
       - install.md
       - installers.md
+      - sites.md
       - The chart: chart.md
       - plain-host.md
       - migration.md
