@@ -22,6 +22,7 @@ SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 # One cluster lives through all of it, so the order is given.
 SUITES := policy_files coordination install policies services flushes multicast laptop account crash_loops rollouts disruption api_server nodes uninstall registry upgrade variants encryption
 E2E = $(SUITES:%=tests/k8s/suite/%.py)
+WITH_SITES = $(filter %/sites.py,$(E2E))
 
 # The tools of `make docs` have a folder of their own, so that no other target installs them.
 DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
@@ -322,10 +323,11 @@ ENCLOSED_PYTEST = $(BIN)/python -m tests.k8s.enclosure $(PYTEST) -p no:xdist -s 
 IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$(scripts/build-version).tgz" ] || scripts/build-images
 
 e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; SUITES='install policies' selects modules; NIGHTLY=1 adds the repetitions
-	scripts/install-debian-packages cluster
+	scripts/install-debian-packages cluster $(if $(WITH_SITES),sites)
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.downloads
-	$(if $(findstring conformance,$(E2E)),$(BIN)/python -m tests.k8s.conformance.programs)
+	$(if $(WITH_SITES),$(BIN)/python -m tests.outside.coredns)
+	$(if $(WITH_SITES)$(findstring conformance,$(E2E)),$(BIN)/python -m tests.k8s.conformance.programs)
 	$(ENCLOSED_PYTEST) --timeout 600 $(if $(NIGHTLY),,-m 'not nightly') $(E2E) $(ARGS)
 
 e2e-migration: root setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'

@@ -1,0 +1,1 @@
+"""A cluster of kubeadm whose workers stand behind masquerading routers."""
