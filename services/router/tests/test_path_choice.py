@@ -23,6 +23,9 @@ from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.state import Route
 from weave_router.node import codec
 
+_DOUBTED = replace(UP, is_in_doubt=True)
+
+
 _TOO_NARROW = codec.write_reach(Reach({B: 67})).SerializeToString()
 
 
@@ -77,6 +80,44 @@ def test_choice_prefers_the_present_relay_then_the_largest_mtu() -> None:
 
     kept = path_choice.choose(A, verdicts, reaches, EVERYBODY, {C: Path(PathKind.RELAY, via=B)})
     assert kept[C] == Path(PathKind.RELAY, via=B, mtu=1400)
+
+
+def test_choice_leaves_a_relay_at_its_first_lost_probe_and_does_not_return() -> None:
+    reaches, before = {B: Reach(), D: Reach()}, {C: Path(PathKind.RELAY, via=B)}
+
+    moved = path_choice.choose(A, {B: _DOUBTED, C: DOWN, D: UP}, reaches, EVERYBODY, before)
+    later = path_choice.choose(A, {B: UP, C: DOWN, D: UP}, reaches, EVERYBODY, moved)
+
+    assert moved == later == {B: Path(), C: Path(PathKind.RELAY, via=D), D: Path()}
+
+
+@pytest.mark.parametrize(
+    ("other", "reach"),
+    [(_DOUBTED, Reach()), (DOWN, Reach()), (UP, Reach({C: 0})), (UP, Reach({C: 1400}))],
+    ids=["in doubt, too", "down", "does not reach the target", "narrower"],
+)
+def test_choice_keeps_a_relay_in_doubt_if_no_other_is_as_good(other: Verdict, reach: Reach) -> None:
+    verdicts, before = {B: _DOUBTED, C: DOWN, D: other}, {C: Path(PathKind.RELAY, via=B)}
+
+    chosen = path_choice.choose(A, verdicts, {B: Reach(), D: reach}, EVERYBODY, before)
+
+    assert chosen[C] == before[C]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_dead_relay_is_replaced_within_three_simulated_seconds(seed: int) -> None:
+    network = Network(4, seed)
+    network.cut_between(A, C)
+    network.run(60 + seed / 5)
+    relay = network.nodes[A].paths[C].via
+    assert relay is not None
+
+    for other in network.nodes:
+        network.cut_between(relay, other)
+    network.run(3)
+
+    assert network.delivers(A, C)
+    assert network.delivers(C, A)
 
 
 def test_choice_spreads_pairs_over_the_relays() -> None:

@@ -201,6 +201,11 @@ class _Relays:
                 ways[relay] = min(mtu, self.verdicts[relay].mtu or self.verdicts[relay].limit)
         return ways
 
+    def sure_ways_to(self, peer: PeerName, least_mtu: int) -> dict[PeerName, int]:
+        """Returns the ways with at least this MTU whose relay has answered its last probe."""
+        ways = self.ways_to(peer).items()
+        return {r: mtu for r, mtu in ways if mtu >= least_mtu and not self.verdicts[r].is_in_doubt}
+
     def best(self, peer: PeerName, ways: Mapping[PeerName, int]) -> PeerName:
         """The relay with the largest MTU.
 
@@ -223,6 +228,9 @@ def _tunnel(relays: _Relays, peer: PeerName, before: Path, *, may_relay: bool) -
     if may_relay and not _is_good(verdict):
         # A relay that still works spares the search among all peers.
         ways = (relays.ways_to(peer, before.via) if before.via else {}) or relays.ways_to(peer)
+    if before.via in ways and relays.verdicts[before.via].is_in_doubt:
+        # A needless move to an equal relay loses nothing, so one lost probe is reason enough.
+        ways = relays.sure_ways_to(peer, ways[before.via]) or ways
     if not ways:
         return Path(PathKind.VXLAN, mtu=_route_mtu(verdict, before, PathKind.VXLAN))
     is_relayed = before.kind is PathKind.RELAY
