@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster test-debian-sites compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve bench-sites sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster test-debian-sites compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -246,6 +246,9 @@ bench-encryption: system build ## Measure encryption, partly on Debian's kernel 
 
 bench-sleeve: system build ## Compare encryption in user space with VXLAN and wireguard-go; needs root, Go and the command wg; ARGS=...
 	$(BIN)/python -m bench.sleeve $(ARGS)
+
+bench-sites: system build ## Measure the pauses at a new public address and a dead relay, and the rate through a relay; needs root; ARGS='--parts relay --rounds 9'
+	$(BIN)/python -m bench.sites $(ARGS)
 
 chart: setup ## Write what follows from options and chart: lists of variables, the table of values, the plain manifest
 	$(BIN)/python -m scripts.options
