@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [push, system, tests, disturbances, visitor, kind, upgrades, machines, why-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak, soak-sleeve, soak-wireguard]
+        part: [push, system, tests, disturbances, visitor, kind, upgrades, machines, why-wireguard, sites-wireguard, simulations, model, conformance, arm64, e2e, egress, kubeadm, migration, laptop, soak, soak-sleeve, soak-wireguard]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
