@@ -6,6 +6,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.peer_path import PathState, Transport
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
+from weave_router.core.state import RELAY_TABLE
 from weave_router.service.servicer import write_path
 from weave_runtime.rpc.messages import write_address
 
@@ -28,7 +29,7 @@ def check_health(router):
 
 
 def check_plan(router, kernel):
-    routes = {route.destination: route for route in kernel.routes}
+    routes = {r.destination: r for r in kernel.routes if r.table != RELAY_TABLE}
     for other in router.others.values():
         entry = next((each for each in kernel.fdb if each.mac == other.mac), None)
         _check_status(router, other, routes, entry)

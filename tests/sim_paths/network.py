@@ -12,7 +12,7 @@ from weave_router.core import naming
 from weave_router.core.encryption import Mode
 from weave_router.core.planner.underlay_search import Place, TcpPath
 from weave_router.core.rules.closed_ports import SPARE_PORT, TUNNEL_PORT
-from weave_router.core.state import KernelState
+from weave_router.core.state import RELAY_TABLE, KernelState
 
 UNIVERSE = Prefix.parse("10.32.0.0/12")
 # The timers of the WireGuard protocol.
@@ -61,7 +61,7 @@ class Host:
     def apply(self, kernel, mode):
         self.kernel, self.mode = kernel, mode
         self.fdb = {entry.mac: entry for entry in kernel.fdb}
-        self.routes = {route.destination: route for route in kernel.routes}
+        self.routes = {r.destination: r for r in kernel.routes if r.table != RELAY_TABLE}
         names = sorted(x.name for x in kernel.links if naming.wireguard_round(x.name) is not None)
         self.devices = {name: self.devices.get(name) or Device(self) for name in names}
 
