@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(2 * PATIENCE_S)]
 
 BETWEEN = "iifname { n2, n3 } oifname { n2, n3 }"
 # The UDP of the servers passes.
-ALL_TUNNELS = "udp dport != { 9100, 30001-30003 } udp sport != { 9100, 30001-30003 }"
+ALL_TUNNELS = "udp dport 6783-6786"
 USUAL_PORTS, NO_UDP = f"{BETWEEN} {TUNNEL_PORTS}", f"{BETWEEN} {ALL_TUNNELS}"
 
 
