@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from itertools import product
 
 from tests.lab.kubernetes import Cluster
-from tests.lab.sites.sites import Site, internal_ips, status_of
+from tests.lab.sites.sites import Site, internal_ips, path_to, status_of
+from weave.router.v1 import router_pb2
 from weave_lab import Lab, Node, Pod
 from weave_lab.layout import NETNS_ROOT
 from weave_router.kernel.pods import namespace
@@ -144,17 +145,26 @@ class Traffic:
         pod, target = pod_on(near), pod_on(far).addresses[family]
         own, theirs = (internal_ips(each, self.sites)[family] for each in (near, far))
         overlay, to_pod = _overlay(far)[family], _cluster_ips(far, 0)[family]
+        # A masquerade takes the address of the device, and a direct path has that of the underlay.
+        is_direct = not family and path_to(near, far).transport == router_pb2.TRANSPORT_DIRECT
         of_pod, of_node = pod.addresses[family], _overlay(near)[family]
         # Beyond its gateway, a node has the address of that gateway.
         is_hidden = any(s.masquerades and near.name in s.nodes for s in self.sites) and not any(
             far.name in s.nodes for s in self.sites
         )
         of_host = None if is_hidden else own
+        masqueraded, back = (own, theirs) if is_direct else (of_node, overlay)
         for name, client, source in (("pod", pod, of_pod), ("node", near, of_node)):
             yield f"{name} to pod", client, target, PORT, source
             yield f"{name} to overlay address", client, overlay, PORT, source
             yield f"{name} to InternalIP", client, theirs, PORT, of_host
-            yield f"{name} to Service", client, to_pod, PORT, source
+            yield (
+                f"{name} to Service",
+                client,
+                to_pod,
+                PORT,
+                of_pod if client is pod else masqueraded,
+            )
             yield (
                 f"{name} to Service of a host",
                 client,
@@ -162,9 +172,9 @@ class Traffic:
                 PORT,
                 of_host,
             )
-            yield f"{name} to own NodePort", client, own, _node_port(far), of_node
+            yield f"{name} to own NodePort", client, own, _node_port(far), masqueraded
             yield f"{name} to far NodePort", client, theirs, _node_port(far), None
-        yield "node to far NodePort and back", near, theirs, _node_port(near), overlay
+        yield "node to far NodePort and back", near, theirs, _node_port(near), back
 
 
 @contextmanager
