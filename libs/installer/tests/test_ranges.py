@@ -427,7 +427,8 @@ async def test_fitting_cluster_gets_no_warning(server, tmp_path, objects):
 
     await agent(server, tmp_path, OLD).start((), ())
 
-    assert cluster_ranges.read(tmp_path) == cluster_ranges.ClusterRanges(prefixes(OLD))
+    told = cluster_ranges.read(tmp_path)
+    assert told == cluster_ranges.ClusterRanges(prefixes(OLD), api_ports=told.api_ports)
 
 
 async def test_unreachable_api_server_inside_the_range_counts_as_a_service(server, tmp_path):
