@@ -9,6 +9,7 @@ import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -259,7 +260,7 @@ def exporters(cluster):
         )
         cluster.start_program(node, "node-exporter", "prometheus-node-exporter", *options)
         fetch = PYTHON, "-c", FETCH, urls[node.name]
-        wait("the exporter answers", lambda: node.exec(*fetch, check=False))  # noqa: B023
+        wait("the exporter answers", partial(node.exec, *fetch, check=False))
     return urls
 
 

@@ -58,7 +58,7 @@ class Routing:
         return self._reach
 
     def forget_reach(self) -> None:
-        """The next call of `reach` makes its result anew."""
+        """Makes the next call of `reach` compute its result again."""
         self._reach_until = -inf
 
     def note_presence(self, visit: Visit) -> set[PeerName]:
