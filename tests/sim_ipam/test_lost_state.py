@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from tests.sim_ipam.clusters import cluster, comes_to_rest, dead, fill, seeds, sixteen, twins
@@ -10,6 +12,8 @@ from tests.sim_ipam.network import Links
 from tests.sim_ipam.peer import Speed
 from tests.sim_ipam.replica import Replica
 from tests.sim_ipam.world import World, address_of, peer_name
+from weave_ipam.core.pool.block_requests import ANSWER_S
+from weave_ipam.core.steps.listening import HEAR_S
 from weave_ipam.core.values.documents import Fence, PublishedValue
 from weave_ipam.core.values.options import Agreed, InitMode
 from weave_ipam.core.values.results import Allocated
@@ -129,6 +133,23 @@ def test_peer_asks_for_other_blocks_while_a_dead_peer_delays_its_claim() -> None
     restart_without_state(world, 2)
     call = world.allocate(2, "new")
     world.run(3.0)
+
+    assert isinstance(call.outcome, Allocated)
+    assert Prefix.parse("10.0.0.0/29").contains(Prefix.parse(address_of(call)))
+
+
+def test_request_that_overtakes_the_document_of_a_new_life_gets_its_block_at_once(monkeypatch):
+    """Without a shared Coordination, only that document tells the donor of the new life."""
+    world = World("10.0.0.0/28", quarantine_s=0.0)
+    for number in (1, 2):
+        world.add(number, seeds(1, 2)).use(Coordination())
+    fill(world, 2, 1)
+    publish = world.mesh.publish
+    monkeypatch.setattr(world.mesh, "publish", partial(world.scheduler.after, 0.1, publish))
+
+    restart_without_state(world, 2)
+    call = world.allocate(2, "new")
+    world.run(HEAR_S + ANSWER_S / 2)
 
     assert isinstance(call.outcome, Allocated)
     assert Prefix.parse("10.0.0.0/29").contains(Prefix.parse(address_of(call)))

@@ -49,8 +49,7 @@ class Donor:
         self._effects = effects
         # For texts: the time of a quarantine.
         self._quarantine = quarantine
-        # Requests of peers that have not listed an earlier grant yet. Each one waits at most until
-        # the time next to it.
+        # Requests that have overtaken a document. Each one waits at most until the time next to it.
         self._postponed: dict[PeerName, tuple[SpaceRequest, float]] = {}
 
     @property
@@ -61,11 +60,7 @@ class Donor:
     def answer(
         self, source: PeerName, request: SpaceRequest, now: float, needs: Needs
     ) -> RingDocument | None:
-        """Returns the document with the grant. None: the request was refused, postponed or
-        dropped.
-
-        The request is postponed while the peer has not listed an earlier grant inside the same
-        prefix. The peer may have sent it before it saw that grant.
+        """Returns the document with the grant. None: the request was refused or postponed.
 
         This peer keeps the addresses that its own requests need. A request may have to wait for an
         address of the other family. Otherwise two peers with such requests could grant each other
@@ -75,9 +70,7 @@ class Donor:
         if own is None:
             self._deny(source, within, "owns no addresses there")
             return None
-        if not self._ring.may_receive(source, request.epoch):
-            return None  # The peer asks again.
-        if self._has_open_grant(source, within):
+        if self._is_early(source, request):
             self._postponed[source] = request, now + ANSWER_S
             return None
         if not within.is_host and self._space.usable_count(within) <= needs.count:
@@ -93,13 +86,12 @@ class Donor:
         return given
 
     def due(self, now: float) -> Iterator[tuple[PeerName, SpaceRequest]]:
-        """Yields postponed requests of peers that have listed their grants by now. Drops requests
-        that are too old.
+        """Yields the postponed requests that need no longer wait. Drops those that are too old.
 
         The answer to a request may change whether the next one is due.
         """
         for source, (request, until) in list(self._postponed.items()):
-            if now >= until or not self._has_open_grant(source, request.within):
+            if now >= until or not self._is_early(source, request):
                 del self._postponed[source]
                 if now < until and self._peers.is_reachable(source):
                     yield source, request
@@ -128,9 +120,13 @@ class Donor:
         peers = max(len(self._peers.names) + 1, len(self._peers.registered))
         return 1 << max(within.size // peers, owned, _SMALLEST_GRANT).bit_length() - 1
 
-    def _has_open_grant(self, source: PeerName, within: Prefix) -> bool:
+    def _is_early(self, source: PeerName, request: SpaceRequest) -> bool:
+        """Returns whether the request must wait for a document of its sender. That one shows that
+        the sender's life has begun, or that it has listed an earlier grant in the same prefix."""
+        if not self._ring.may_receive(source, request.epoch):
+            return True
         grants = self._ring.own.grants if self._ring.own is not None else ()
-        return any(grant.to == source and grant.prefix.overlaps(within) for grant in grants)
+        return any(grant.to == source and grant.prefix.overlaps(request.within) for grant in grants)
 
     def _refusal(self, within: Prefix) -> str:
         if within.is_host and within.address in self._space.used:
