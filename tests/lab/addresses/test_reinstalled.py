@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from weave_lab import Lab, LabSpec, Node, traffic
+from tests.lab.addresses.new_blocks import wait_until_routed
+from weave_lab import Lab, LabSpec, Node
 from weave_lab.layout import LabLayout
 from weave_lab.spec import DEFAULT_RANGE
 
@@ -86,7 +87,7 @@ def test_node_takes_another_overlay_address_when_it_returns_into_a_new_cluster()
             time.sleep(0.2)
         pods = [node.add_pod(f"after-{node.name}") for node in lab.nodes()]
 
-        assert traffic.unreachable_pairs(pods) == []
+        wait_until_routed(pods)
         while unanswered := [
             (node.name, pod.name)
             for node in lab.nodes()

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.lab.addresses.new_blocks import wait_until_routed
 from tests.tiers import all_at_night
 from tests.waiting import wait_until
 from weave.ipam.v1 import ipam_pb2
@@ -62,13 +63,12 @@ def test_node_keeps_its_name_and_addresses_after_loss_of_state(
         n1.start(lost)
         n1.wait_ready()
         added = [n1.add_pod(f"l-new{number}") for number in range(4)]
-        reached = traffic.unreachable_pairs([added[0], far])
+        wait_until_routed([added[0], far])
         flows = stop()
     for pod in added:
         n1.delete_pod(pod.name)
 
     assert [flow.lost for flow in flows] == [0, 0, 0]
-    assert reached == []
     assert len({pod.address for pod in (*added, *pods)}) == len(added) + len(pods)
     assert peer_name(n1) == name
 
@@ -112,7 +112,7 @@ def test_node_without_state_works_while_a_silent_peer_delays_its_claim(
             n1.start("ipam")
             n1.wait_ready()
             added = n1.add_pod("l-new")
-            wait_until(lambda: not traffic.unreachable_pairs([added, far]))
+            wait_until_routed([added, far])
             n1.delete_pod(added.name)
             waiting = status()
             flows = stop()
