@@ -209,7 +209,7 @@ def test_rules_stay_when_the_router_starts_before_gossip(lab: Lab) -> None:
     start(node)
     wait(lab, is_encrypted)
 
-    assert "masquerade" in before
+    assert "goto masquerading" in before
     assert after == before
 
 
