@@ -170,6 +170,20 @@ def test_witness_needs_no_mesh_link_and_follows_a_new_address():
         assert cluster.published().gateways == {PEER: gateway}
 
 
+@pytest.mark.parametrize(
+    ("tunnel", "link", "named"), [(SHOP6, SHOP, SHOP), (SHOP, SHOP6, SHOP), (HOME, SHOP, HOME)]
+)
+def test_witness_names_the_gateway_in_ipv4_if_it_can(tunnel, link, named):
+    cluster = Three({})
+    cluster.mend()
+    cluster.peers[PEER] = Peer(PEER, underlay(PEER), link=(link,))
+    cluster.wireguard.gateways[PEER] = tunnel
+
+    cluster.path()
+
+    assert cluster.published().gateways == {PEER: named}
+
+
 def test_node_behind_nat_learns_it_from_the_peer():
     cluster = Three({OWN: HOME})
 

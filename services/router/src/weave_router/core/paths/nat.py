@@ -81,8 +81,7 @@ class NatEvidence:
         for name, peer in visit.peers.items():
             before = self._contacts.get(name)
             if sources := self._sources(visit.facts, peer):
-                gateway = None if sources[0] in peer.underlay else sources[0]
-                found[name] = _Contact(peer.underlay, gateway)
+                found[name] = _Contact(peer.underlay, _gateway(sources[0], peer))
             elif before and before.underlay == peer.underlay:
                 found[name] = before
             elif name in published:
@@ -130,6 +129,14 @@ class NatEvidence:
         # The packets of a TCP path come from the loopback device.
         by_udp = [each for each in standing.sources if not Place(each.to_bytes(), 0).is_tcp]
         return by_udp or peer.link or (peer.underlay if peer.name in facts.linked else ())
+
+
+def _gateway(source: Prefix, peer: Peer) -> Prefix | None:
+    """Returns the gateway of a peer whose packets come from `source`. It prefers IPv4, because a
+    tunnel may settle on either family, and only gateways of one family can be compared."""
+    if source in peer.underlay:
+        return None
+    return min((source, *peer.link), key=lambda address: address.family)
 
 
 def _is_one_gateway(
