@@ -59,7 +59,7 @@ def test_verify_prints_one_difference_for_each_change(lab: Lab) -> None:
     assert before.returncode == 0
     found = after.stdout.splitlines()
     expected = [
-        f"packets to default/db ({db.address}) are not sent: no route to host",
+        f"packets to default/db ({db.address}) leave through weave, not vethwepl",
         f"of default/old ({old.address}) is down",
         "leave to 10.99.0.77 through vxlan-6784, but the path to n2 leads to 10.99.0.2",
         f"the firewall drops packets from default/web ({web.address}) as forged",
