@@ -244,6 +244,8 @@ def test_sites_with_the_same_lan_keep_their_own():
         n1, n2, n3 = lab.nodes()
         gateway, taken = sites[0].netns(lab), internal_ips(n3, sites)[0]
         check(["ip", "-n", gateway, "address", "add", f"{taken}/24", "dev", "inside"])
+        # An ARP query from before that moment would still fail the next connection.
+        run(n2, f"ip neighbour flush to {taken} dev eth0")
 
         wait_until(lambda: len(problems(n2)) == len(problems(n3)) == 2, state=lambda: problems(n2))
 
