@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.lab.addresses.new_blocks import wait_until_routed
-from weave_lab import Lab, LabSpec, Node
+from weave_lab import Lab, LabSpec, Node, traffic
 from weave_lab.errors import LabError
 from weave_lab.services import SERVICES
 
@@ -53,6 +53,7 @@ def test_a_node_with_pods_stays_itself_when_its_state_is_overwritten(lab: Lab) -
     assert [peer_name(node) for node in lab.nodes()] == names
     pods = [here, there, far, *added]
     assert len({pod.address for pod in pods}) == len(pods)
+    assert traffic.unreachable_pairs([here, there, far]) == []
     wait_until_routed([here, there, far, added[0], added[-1]])
     assert "copied from another machine" in n3.log("gossip")
 
