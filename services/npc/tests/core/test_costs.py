@@ -159,14 +159,36 @@ def test_policy_that_selects_no_local_pod_changes_nothing_in_the_kernel():
     assert not tenant.refused()
 
 
-def test_one_more_policy_rewrites_few_of_the_others():
+@pytest.mark.parametrize("name", ["early", "large-500a", "more"])
+@pytest.mark.parametrize(
+    ("shape", "most"), [(large.small_policies, 200), (large.wide_subjects, 1000)]
+)
+def test_one_more_policy_rewrites_few_of_the_others(shape, most, name):
     tenant = Tenant()
-    tenant.put(large.small_policies(1000, None))
+    tenant.put(shape(1000, None))
 
-    raw = {"metadata": {"namespace": "t", "name": "more"}, "spec": SMALL}
+    raw = {"metadata": {"namespace": "t", "name": name}, "spec": SMALL}
     tenant.enforcement.put_policy(parse_network_policy(raw).policy)
 
-    assert sum(map(len, tenant.enforcement.take_change().new_chains.values())) < 200
+    assert sum(map(len, tenant.enforcement.take_change().new_chains.values())) < most
+
+
+def test_pods_with_many_policies_share_the_jumps_that_they_have_in_common():
+    tenant = Tenant()
+
+    tenant.put(large.wide_subjects(1000, None))
+
+    assert sum(map(len, tenant.table.chains.values())) < 3 * 1000
+
+
+def test_budget_counts_shared_jumps_for_each_pod(monkeypatch):
+    """Otherwise only the rules of another namespace would cause the check that refuses."""
+    monkeypatch.setattr(budget, "RULES", 8000)
+    tenant = Tenant()
+
+    tenant.put([*large.wide_subjects(900, None), *large.port_for_each_selector(2000, None)])
+
+    assert tenant.refused()
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,10 @@ hook sends it through those of its destination. One direction of a pod is one ch
 | second    | to each bundle of NetworkPolicies for its port  | the packet drops         |
 | or second | without any, to the Baseline tier               | the packet passes        |
 
-Pods share bundles, tiers and profiles. No chain leads from one direction to the other. With each
-new rule the kernel checks all paths through the table, and there would be too many.
+A long list of jumps to bundles is split into *sections*, each of which is a chain.
+
+Pods share bundles, sections, tiers and profiles. No chain leads from one direction to the other.
+With each new rule the kernel checks all paths through the table, and there would be too many.
 
 A Deny rule about pods gets a second rule for addresses whose pod is unknown; see `verdict`.
 """
@@ -23,6 +25,7 @@ from dataclasses import replace
 from operator import itemgetter
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
+from zlib import crc32
 
 from weave_model.prefix import Family
 from weave_npc.core.cluster.world import World
@@ -70,6 +73,8 @@ DROPPED = {Direction.INGRESS: "dropped-ingress", Direction.EGRESS: "dropped-egre
 _KNOWN_PROFILES = 1024
 # A policy with more ports would have them twice.
 _PORTS_OF_A_JUMP = 16
+# On average.
+_JUMPS_OF_A_SECTION = 64
 
 Chains = dict[str, Chain]
 
@@ -253,11 +258,15 @@ class Compiler:
         self, bundles: Iterable[Bundle], side: Side, chains: Chains, *, sees_node: bool
     ) -> Iterator[Rule]:
         """The tier of NetworkPolicies. It drops each packet that none of them allows."""
+        jumps: list[Rule] = []
         for bundle in bundles:
             asked, chain = self._bundle_chain(bundle, side)
             if chain:
                 chains[asked.verdict.chain] = chain
-                yield asked
+                jumps.append(asked)
+        if len(jumps) > _JUMPS_OF_A_SECTION:
+            jumps = [Rule((), jump(_add(chains, side, each))) for each in _sections(jumps)]
+        yield from jumps
         if sees_node and side.direction is Direction.EGRESS and not self._world.strict_node_egress:
             yield Rule((ToThisNode(),), ACCEPT)
         # The rarest comes last.
@@ -304,6 +313,18 @@ def _add(chains: Chains, side: Side, chain: Chain) -> str:
     name = chain_name(side, chain)
     chains[name] = chain
     return name
+
+
+def _sections(jumps: Iterable[Rule]) -> Iterator[Chain]:
+    """Splits by the names of the targets, so a new or missing jump changes no other section."""
+    section: list[Rule] = []
+    for rule in jumps:
+        section.append(rule)
+        if not crc32(rule.verdict.chain.encode()) % _JUMPS_OF_A_SECTION:
+            yield tuple(section)
+            section.clear()
+    if section:
+        yield tuple(section)
 
 
 def _joined(rules: Sequence[PolicyRule]) -> Iterable[PolicyRule]:

@@ -324,8 +324,10 @@ class Enforcement:
     def _could_exceed(self) -> bool:
         """False: all namespaces together are within the budget of one."""
         sets, most = self._sets, budget.limit(self.world)
+        # Profiles share sections, but the budget counts the jumps of each.
+        jumps = sum(len(each.bundles) for each in self._compiled.values()) * len(Direction)
         return (
-            self._shared.rules > most.rules
+            self._shared.rules + jumps > most.rules
             or len(sets.homes) + sum(not each.is_tagged for each in sets.unfilled) > most.lists
             or sets.size + sum(sizes(self.world, sets.unfilled).values()) > most.elements
         )
