@@ -17,7 +17,7 @@ class Known:
 
     def __init__(self, api, store, config, on_change):
         enforcement, rng = Enforcement(), random.Random(1)
-        self.world = enforcement.world
+        self.enforcement, self.world = enforcement, enforcement.world
         self.pods = PodDriver(config, api, store, enforcement, set, lambda: on_change(self), rng)
         self.cluster = Cluster(api, enforcement, self.pods, rng, config)
 

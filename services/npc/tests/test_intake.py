@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from services.npc.tests.drivers import running
 from tests import large_policies
+from weave_kubernetes.testing.fixtures import server
+from weave_model.prefix import Prefix
 from weave_npc.cluster.policy_objects import network_policies
+from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.policies.intake import Intake
 from weave_runtime.testing.waiting import eventually
+
+__all__ = ["server"]
 
 [LARGE] = large_policies.blocks(10_000, None)
 
@@ -49,3 +57,39 @@ async def test_edits_of_a_large_policy_wait_for_those_of_other_namespaces():
 
     assert taken[-2:] == [("quiet", 1), ("tenant", 30)]
     assert len(taken) < 15
+
+
+async def put_policy(server, namespace, name, spec):
+    path = f"/apis/networking.k8s.io/v1/namespaces/{namespace}/networkpolicies/{name}"
+    await server.put(path, {"metadata": {"namespace": namespace}, "spec": spec})
+
+
+def add_pods(enforcement, namespace, addresses):
+    """The first one runs on this node."""
+    enforcement.put_namespace(Namespace(namespace, {"tenant": "true"}))
+    pods = [Pod(PodKey(namespace, each), {}, (Prefix.parse(each),)) for each in addresses]
+    for pod in pods:
+        enforcement.put_pod(pod)
+    enforcement.admit(pods[0].key, pods[0].addresses)
+
+
+@pytest.mark.parametrize(
+    ("shape", "size"),
+    [(large_policies.port_for_each_selector, 5000), (large_policies.set_for_each_selector, 100)],
+    ids=["rules", "elements"],
+)
+async def test_edit_after_a_large_transaction_waits_for_those_of_other_namespaces(
+    server, tmp_path, shape, size
+):
+    """Each transaction holds up all new pods of the node."""
+    await put_policy(server, "tenant", "large", *shape(size, None))
+    async with running(server, tmp_path) as known:
+        add_pods(known.enforcement, "tenant", [f"fd00::{n + 1:x}" for n in range(500)])
+        add_pods(known.enforcement, "quiet", ["10.1.0.1"])
+        known.enforcement.take_change()
+
+        for namespace in ("tenant", "quiet"):
+            await put_policy(server, namespace, "small", {"podSelector": {}})
+        await eventually(lambda: len(known.world.policies) == 3)
+
+        assert [ref.namespace for ref in known.world.policies] == ["tenant", "quiet", "tenant"]

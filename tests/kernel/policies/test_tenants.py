@@ -14,10 +14,11 @@ import pytest
 from bench.policy import cluster, service
 from bench.processes import peak_mib, processor_s
 from tests import large_policies as large
-from tests.kernel.policies.rig import CORE, NETWORKING
+from tests.kernel.policies.rig import CORE, DB, NETWORKING, WEB, Rig, admit
 from tests.kernel.policy_host import policy_host
 from weave.npc.v1 import npc_pb2
 from weave.types.v1 import types_pb2
+from weave_npc.core.enforcement.budget import Cost
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel
@@ -25,14 +26,14 @@ pytestmark = pytest.mark.kernel
 PODS, TENANT_PODS = 1000, 20
 # Of npc. 0.4.0 took 700 MiB for 500 peers with 500 ranges, and 34 s for 15,000 ipBlocks.
 MOST_MIB, MOST_CPU_S = 300, 10
-# This shape fills the budget of rules, and each batch of its events rewrites all of them.
+# This shape fills the budget of rules, and npc checks that after each batch of its events.
 TIMES_AS_LONG = {large.wide_subjects: 4}
 # cni-shim gives an admission this time, and the kubelet a probe.
 ANSWER_S = 10
 QUIET, QUIET_POD, QUIET_PEER = cluster.team(0), cluster.address(0), "192.0.2.1"
 TARGET = {4: "10.33.0.1", 6: "fd33::1"}
 STRANGER = {4: "198.51.100.1", 6: "2001:db8:1::1"}
-OWN_PORT = 7
+OWN_PORT, NEW = 7, "10.1.0.4"
 SMALL = {"podSelector": {}, "ingress": [{"ports": [{"port": OWN_PORT}]}]}
 # The largest size, a source and a port that it allows, or else the words of its refusal.
 BLOCK = large.block(1).removesuffix("/32")
@@ -170,3 +171,20 @@ def test_large_and_odd_policies_harm_no_other_namespace(tmp_path, request):
 
     with policy_host(["10.9.0.1"]) as host:
         host.space.call(lambda: asyncio.run(run(host)))
+
+
+async def test_new_pod_waits_for_the_postponed_policies_of_its_namespace(rig: Rig):
+    async with rig.service() as made:
+        await admit(made, "db", DB)
+        assert await rig.passes(WEB, NEW)
+        made.cluster.intake.charge("shop", Cost(rules=10_000))
+        await rig.put_policy("later", {"podSelector": {"matchLabels": {"app": "new"}}})
+        # It follows in the same watch.
+        quiet = {"metadata": {"namespace": "quiet"}, "spec": SMALL}
+        await rig.api.put(f"{NETWORKING}/namespaces/quiet/networkpolicies/last", quiet)
+        await eventually(lambda: any(ref.name == "last" for ref in made.enforcement.world.policies))
+        await rig.put_pod("new", "new")
+
+        await admit(made, "new", NEW)
+
+        assert not await rig.passes(WEB, NEW)

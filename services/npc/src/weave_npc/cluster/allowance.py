@@ -43,7 +43,7 @@ class Allowance:
         """Counts the CPU time of the block for each of the namespaces."""
         begun_s = time.thread_time()
         yield
-        self._charge(namespaces, time.thread_time() - begun_s)
+        self.charge(namespaces, time.thread_time() - begun_s)
 
     def allows(self, world: World, flow: Flow, local: Mapping[Prefix, Pod]) -> bool | None:
         """Decides for these pods. None: a pod has no time left, and the other one has not denied.
@@ -59,12 +59,13 @@ class Allowance:
                 continue
             begun_s = time.thread_time()
             is_allowed = decide(world, flow, {address: pod}).allowed
-            self._charge([pod.key.namespace], time.thread_time() - begun_s)
+            self.charge([pod.key.namespace], time.thread_time() - begun_s)
             if not is_allowed:
                 return False
         return found
 
-    def _charge(self, namespaces: Collection[str], seconds: float) -> None:
+    def charge(self, namespaces: Collection[str], seconds: float) -> None:
+        """Counts this time for each of the namespaces."""
         if (seconds := seconds - _FREE_S) > 0:
             now = time.monotonic()
             for each in namespaces:

@@ -8,12 +8,15 @@ from collections.abc import Callable, Iterable
 
 from weave_npc.cluster.allowance import Allowance
 from weave_npc.cluster.policy_objects import PackedPolicy
+from weave_npc.core.enforcement.budget import Cost
 from weave_npc.core.policies.limits import Quotas
 from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.policies.policies import Policies
 
-# For reading the changes of a namespace. A policy of 2 MiB takes half a second.
+# For reading and writing the changes of a namespace. Reading 2 MiB takes half a second.
 _SHARE_OF_TIME = 0.25
+# A transaction is charged by its size, because the next edits arrive before it ends.
+_RULE_S, _ELEMENT_S = 60e-6, 15e-6
 _AGAIN_S = 0.1
 
 
@@ -30,6 +33,7 @@ class Intake:
         self._packed: dict[PolicyRef, PackedPolicy] = {}
         # By namespace.
         self._unsettled: defaultdict[str, dict[PolicyRef, None]] = defaultdict(dict)
+        self._awaited: defaultdict[str, asyncio.Event] = defaultdict(asyncio.Event)
         self._allowance = Allowance(_SHARE_OF_TIME)
         self._timer: asyncio.TimerHandle | None = None
 
@@ -58,8 +62,19 @@ class Intake:
             for ref in self._unsettled.pop(namespace):
                 with self._allowance.spending([namespace] if may_postpone else ()):
                     self._pass_on(ref)
+            if awaited := self._awaited.pop(namespace, None):
+                awaited.set()
         if self._unsettled and self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(_AGAIN_S, self._wake)
+
+    async def settled(self, namespace: str) -> None:
+        """Returns when the changes of a namespace that are postponed now are passed on."""
+        if namespace in self._unsettled:
+            await self._awaited[namespace].wait()
+
+    def charge(self, namespace: str, cost: Cost) -> None:
+        """Counts the time in which the kernel takes the changes of a namespace."""
+        self._allowance.charge([namespace], cost.rules * _RULE_S + cost.elements * _ELEMENT_S)
 
     def _unsettle(self, refs: Iterable[PolicyRef]) -> None:
         for ref in refs:

@@ -178,6 +178,7 @@ class PolicyNode:
         await self.pods.add(key, workload if is_pod else None, addresses)
         try:
             if is_pod:
+                await self.cluster.intake.settled(workload.namespace)
                 # In parallel: the store takes about as long as the kernel.
                 await asyncio.gather(self.writer.settled(), self.pods.stored.save())
         finally:

@@ -84,7 +84,8 @@ class Cluster:
         config: Config,
     ) -> None:
         self.policies = Policies(enforcement, config.staging)
-        self._intake = intake = Intake(self.policies, self._tell)
+        self.intake = intake = Intake(self.policies, self._tell)
+        enforcement.edits.on_cost = intake.charge
         self.nodes = NodeAddresses(config, enforcement, pods.changed, pods.directory.follow_node)
         self._pods = pods
         self._synced = asyncio.Event()
@@ -127,7 +128,7 @@ class Cluster:
 
     def _tell(self) -> None:
         # The first table must have all policies.
-        self._intake.settle(may_postpone=self._synced.is_set())
+        self.intake.settle(may_postpone=self._synced.is_set())
         if self._kinds[NODES].is_listed:
             self.has_nodes.set()
         if not self.missing():

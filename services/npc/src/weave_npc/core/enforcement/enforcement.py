@@ -17,6 +17,7 @@ from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement import budget
 from weave_npc.core.enforcement.chains import SharedChains, Turnover
 from weave_npc.core.enforcement.compiler import Compiled, Compiler
+from weave_npc.core.enforcement.edits import Edits
 from weave_npc.core.enforcement.local_pods import (
     FIXED_SETS,
     Profile,
@@ -49,6 +50,7 @@ class Enforcement:
         self._sets = MemberSets(self.world)
         self._shared = SharedChains(self._sets)
         self._compiler = Compiler(self.world)
+        self.edits = Edits(self._shared, self._sets)
         self.refusals = Refusals(self.world, self._exchange_policy)
         # The number of elements when the budgets of all namespaces were checked.
         self._checked_size = 0
@@ -186,6 +188,7 @@ class Enforcement:
             self._follow_lookups()
         came, went = self._use_within_budgets(), Turnover()
         self._sets.fill()
+        self.edits.report()
         before = {key: self._profiles.pop(key) for key in self._stale if key in self._profiles}
         self._profiles |= {key: self._profile(key) for key in self._stale if key in self._compiled}
         for profile in before.values():
@@ -296,12 +299,12 @@ class Enforcement:
         }
         if self._check_budgets(suspects):
             selections = self._select(self._stale)
-        came, used = self._use(selections.values())
+        came, used = self._use(selections)
         if not (unchecked and self._could_exceed() and self._check_budgets(unchecked - suspects)):
             return came
         for first in used:
             self._shared.release(first, Turnover())
-        return self._use(self._select(self._stale).values())[0]
+        return self._use(self._select(self._stale))[0]
 
     def _select(self, keys: Iterable[PodKey]) -> dict[str, Selection]:
         """The local ones of these pods, by namespace."""
@@ -310,15 +313,16 @@ class Enforcement:
             pods[key.namespace][key] = _families(self._admitted.get(key, ())) or self._families
         return {name: Selection(self.world, each) for name, each in pods.items()}
 
-    def _use(self, selections: Iterable[Selection]) -> tuple[Turnover, list[str]]:
+    def _use(self, selections: dict[str, Selection]) -> tuple[Turnover, list[str]]:
         """Returns what is new, and the name of each chain for each of its uses."""
         came, used = Turnover(), []
-        for selection in selections:
-            for key, compiled in self._compiler.pods(selection):
-                self._compiled[key] = compiled
-                for first in compiled.firsts.values():
-                    self._shared.use(first, compiled.chains, came)
-                    used.append(first)
+        for namespace, selection in selections.items():
+            with self.edits.counting(namespace):
+                for key, compiled in self._compiler.pods(selection):
+                    self._compiled[key] = compiled
+                    for first in compiled.firsts.values():
+                        self._shared.use(first, compiled.chains, came)
+                        used.append(first)
         return came, used
 
     def _could_exceed(self) -> bool:
@@ -421,6 +425,7 @@ class Enforcement:
         else:
             self.world.put_policy(after)
         self._compiler.follow(before, after)
+        self.edits.note(ref.namespace)
         for subject in {policy.subject for policy in (before, after) if policy}:
             self._touch(subject)
 

@@ -71,6 +71,10 @@ class MemberSets:
         """Whether an element has moved since the last `take`."""
         return bool(self._moved)
 
+    def size_of(self, named: NamedSet) -> int:
+        """Returns the number of elements in a filled set."""
+        return len(self._counts[named])
+
     def use(self, named: NamedSet) -> None:
         """Keeps a set up to date until it is released as often."""
         self._uses[named] += 1
