@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,7 +11,9 @@ from services.npc.tests.drivers import running
 from tests import large_policies
 from weave_kubernetes.testing.fixtures import server
 from weave_model.prefix import Prefix
+from weave_npc.cluster import allowance
 from weave_npc.cluster.policy_objects import network_policies
+from weave_npc.core.enforcement.budget import ELEMENTS, RULES, Cost
 from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.policies.intake import Intake
 from weave_runtime.testing.waiting import eventually
@@ -82,8 +85,12 @@ async def test_edit_after_a_large_transaction_waits_for_those_of_other_namespace
     server, tmp_path, shape, size
 ):
     """Each transaction holds up all new pods of the node."""
-    await put_policy(server, "tenant", "large", *shape(size, None))
     async with running(server, tmp_path) as known:
+        known.enforcement.take_change()
+        await put_policy(server, "tenant", "large", *shape(size, None))
+        await eventually(lambda: known.world.policies)
+        # Reading it has taken time, too.
+        await eventually(lambda: known.cluster.intake._allowance.has("tenant"))
         add_pods(known.enforcement, "tenant", [f"fd00::{n + 1:x}" for n in range(500)])
         add_pods(known.enforcement, "quiet", ["10.1.0.1"])
         known.enforcement.take_change()
@@ -93,3 +100,32 @@ async def test_edit_after_a_large_transaction_waits_for_those_of_other_namespace
         await eventually(lambda: len(known.world.policies) == 3)
 
         assert [ref.namespace for ref in known.world.policies] == ["tenant", "quiet", "tenant"]
+
+
+async def test_first_table_postpones_no_edit(server, tmp_path):
+    await put_policy(
+        server, "tenant", "large", *large_policies.port_for_each_selector(10_000, None)
+    )
+    async with running(server, tmp_path) as known:
+        add_pods(known.enforcement, "tenant", ["10.1.0.1"])
+        known.enforcement.take_change()
+
+        for namespace in ("tenant", "quiet"):
+            await put_policy(server, namespace, "small", {"podSelector": {}})
+        await eventually(lambda: len(known.world.policies) == 3)
+
+        assert [ref.namespace for ref in known.world.policies] == ["tenant", "tenant", "quiet"]
+
+
+async def test_edit_after_the_largest_transaction_leaves_time_for_an_admission(monkeypatch):
+    """cni-shim waits ten seconds, and the edit may need three of them."""
+    monkeypatch.setattr(allowance, "time", clock := Mock(**{"thread_time.return_value": 0}))
+    intake = intake_for(taken := Taken())
+    clock.monotonic.return_value = 100
+    intake.charge("tenant", Cost(RULES, elements=10 * ELEMENTS))
+    intake.put(packed("tenant", {"podSelector": {}}, 1, 1))
+
+    clock.monotonic.return_value += 6
+    intake.settle(may_postpone=True)
+
+    assert taken == [("tenant", 1)]

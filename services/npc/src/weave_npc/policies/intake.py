@@ -17,6 +17,8 @@ from weave_npc.policies.policies import Policies
 _SHARE_OF_TIME = 0.25
 # A transaction is charged by its size, because the next edits arrive before it ends.
 _RULE_S, _ELEMENT_S = 60e-6, 15e-6
+# New pods wait for the next edit, and cni-shim gives them ten seconds. This makes it at most six.
+_MOST_CHARGED_S = 6 * _SHARE_OF_TIME
 _AGAIN_S = 0.1
 
 
@@ -74,7 +76,8 @@ class Intake:
 
     def charge(self, namespace: str, cost: Cost) -> None:
         """Counts the time in which the kernel takes the changes of a namespace."""
-        self._allowance.charge([namespace], cost.rules * _RULE_S + cost.elements * _ELEMENT_S)
+        seconds = cost.rules * _RULE_S + cost.elements * _ELEMENT_S
+        self._allowance.charge([namespace], min(seconds, _MOST_CHARGED_S))
 
     def _unsettle(self, refs: Iterable[PolicyRef]) -> None:
         for ref in refs:

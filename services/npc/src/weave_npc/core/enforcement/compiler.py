@@ -316,7 +316,7 @@ def _add(chains: Chains, side: Side, chain: Chain) -> str:
 
 
 def _sections(jumps: Iterable[Rule]) -> Iterator[Chain]:
-    """Splits by the names of the targets, so a new or missing jump changes no other section."""
+    """Splits by the names of the targets, so a new or missing jump moves no other border."""
     section: list[Rule] = []
     for rule in jumps:
         section.append(rule)

@@ -19,11 +19,14 @@ class Edits:
         self._shared = shared
         self._sets = sets
         self._added: dict[str, tuple[int, list[NamedSet]]] = {}
+        # The first change has the whole table, and is no edit.
+        self._has_table = False
         self.on_cost: Callable[[str, Cost], None] = lambda *_: None
 
     def note(self, namespace: str) -> None:
         """Notes that a policy of the namespace has changed."""
-        self._added[namespace] = 0, []
+        if self._has_table:
+            self._added[namespace] = 0, []
 
     @contextmanager
     def counting(self, namespace: str) -> Iterator[None]:
@@ -36,6 +39,7 @@ class Edits:
 
     def report(self) -> None:
         """Calls `on_cost`. The new sets must have their elements."""
+        self._has_table = True
         while self._added:
             namespace, (rules, sets) = self._added.popitem()
             self.on_cost(namespace, Cost(rules, elements=sum(map(self._sets.size_of, sets))))
