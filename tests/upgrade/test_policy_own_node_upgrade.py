@@ -10,9 +10,9 @@ from tests.lab.policies.test_policy_own_node import (
     CACHES,
     KUBELET,
     N1,
-    cluster,
     connects,
     resolves,
+    running_cluster,
     shut_plainly,
     weave,
 )
@@ -24,9 +24,13 @@ from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import join
 from weave_cli.policies.suggest.suggestion import Wishes, suggest
 
-__all__ = ["cluster"]
-
 pytestmark = [pytest.mark.lab, pytest.mark.nightly, pytest.mark.timeout(600)]
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with running_cluster("t-own-old") as made:
+        yield made
 
 
 def test_record_of_the_former_release_gives_the_rules_for_the_own_node(cluster):

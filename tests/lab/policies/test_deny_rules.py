@@ -155,8 +155,10 @@ def test_unknown_pod_waits_and_the_commands_say_why(cluster, db, source):
         assert not any(answers(web, db) + answers(db, web))
         assert all(answers(known, db))
         said = [weave(db.node, "policy", "explain", each, "default/db") for each in web.addresses]
-        said += weave(db.node, "policy", "drops"), weave(db.node, "flows", "--dropped")
+        said.append(weave(db.node, "policy", "drops"))
+        flows = weave(db.node, "flows", "--dropped")
 
+    assert "no pod was known at the other end" in flows
     for each in said:
         assert "rule 1 of ClusterNetworkPolicy db, because no pod is known at" in each
     wait_until(lambda: all(answers(web, db) + answers(db, web)))

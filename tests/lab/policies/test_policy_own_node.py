@@ -107,11 +107,11 @@ def prepare(made, node, addresses):
     node.launch("npc")
 
 
-@pytest.fixture(scope="module")
-def cluster():
+@contextlib.contextmanager
+def running_cluster(name):
     environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh", "WEAVE_RECORD": "*"}
     environment["WEAVE_CHAIN"] = "portmap"
-    spec = LabSpec("t-own-node", 2, "10.32.0.0/12,fd00:32::/64", environment, host="kubernetes")
+    spec = LabSpec(name, 2, "10.32.0.0/12,fd00:32::/64", environment, host="kubernetes")
     with Lab.create(spec) as lab, contextlib.ExitStack() as stack:
         made = Cluster(lab)
         made.request("POST", "/api/v1/namespaces", {"metadata": {"name": "default"}})
@@ -122,6 +122,12 @@ def cluster():
         for address in CACHES:
             stack.enter_context(echoing(host(lab.node("n1")), address))
         lab.start()
+        yield made
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with running_cluster("t-own-node") as made:
         yield made
 
 
