@@ -181,6 +181,22 @@ def test_pods_with_many_policies_share_the_jumps_that_they_have_in_common():
     assert sum(map(len, tenant.table.chains.values())) < 3 * 1000
 
 
+@pytest.mark.xfail(
+    strict=True, raises=AssertionError, reason="pods of other namespaces wait for each rewrite"
+)
+def test_label_that_goes_and_comes_back_does_not_write_its_policies_again():
+    tenant = Tenant(LOCAL)
+    [spec] = large.port_for_each_selector(500, None)
+    tenant.put([spec | {"podSelector": {"matchLabels": {"pod": "pod-0"}}}])
+    raw = tenant.cluster.pods["p0"]
+    tenant.enforcement.put_pod(pod_facts("p0", raw | {"labels": {}}))
+    tenant.write()
+
+    tenant.enforcement.put_pod(pod_facts("p0", raw))
+
+    assert sum(map(len, tenant.enforcement.take_change().new_chains.values())) < 200
+
+
 def test_budget_counts_shared_jumps_for_each_pod(monkeypatch):
     """Otherwise only the rules of another namespace would cause the check that refuses."""
     monkeypatch.setattr(budget, "RULES", 8000)

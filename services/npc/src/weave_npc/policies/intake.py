@@ -17,7 +17,7 @@ from weave_npc.policies.policies import Policies
 _SHARE_OF_TIME = 0.25
 # A transaction is charged by its size, because the next edits arrive before it ends.
 _RULE_S, _ELEMENT_S = 60e-6, 15e-6
-# New pods wait for the next edit, and cni-shim gives them ten seconds. This makes it at most six.
+# Writing postpones the next edit by at most six seconds. New pods wait for it, and have only ten.
 _MOST_CHARGED_S = 6 * _SHARE_OF_TIME
 _AGAIN_S = 0.1
 
