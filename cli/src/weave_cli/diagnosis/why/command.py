@@ -1,4 +1,4 @@
-"""`weave why`: prints the way of a packet, and what stops it."""
+"""`weave why`: finds the way of a packet, and what stops it."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest, WhyResponse
 from weave_cli.console.failure import Unusable
-from weave_cli.console.text import printable
 from weave_cli.diagnosis.why import (
     allowing,
     connection,
@@ -26,6 +26,7 @@ from weave_cli.diagnosis.why import (
     way,
 )
 from weave_cli.diagnosis.why.facts import Case, Place, nickname
+from weave_cli.diagnosis.why.printing import printed
 from weave_cli.diagnosis.why.reading import RouterDown, read
 from weave_cli.diagnosis.why.steps import Result, Step
 from weave_cli.policies import traffic
@@ -42,11 +43,20 @@ def why(
     run_dir: Path | None = None,
     is_final: bool = False,
 ) -> tuple[str, int]:
-    """The steps of a connection and the conclusion. Exit status 1: something stops it.
+    """The steps of a connection and the conclusion. Exit status 1: something stops it."""
+    request = WhyRequest(
+        source=source, destination=destination, port=port, live=is_live, here=is_final
+    )
+    return printed(diagnose(node, request, run_dir))
 
-    `run_dir`: that of `node`, if this process runs there and so can read its kernel.
-    `is_final`: the question is not passed on to another node.
+
+def diagnose(node: Node, request: WhyRequest, run_dir: Path | None = None) -> WhyResponse:
+    """Examines a connection. Raises Failure and ServiceError.
+
+    `run_dir` is that of `node`, if this process runs there and so can read its kernel.
     """
+    source, destination, port = request.source, request.destination, request.port
+    is_live = request.live
     if group.is_group(destination):
         return _answer_for_group(node, source, destination, port, is_live=is_live)
     asked = (source, destination), *traffic.parse(port)
@@ -54,7 +64,7 @@ def why(
     try:
         case = read(node, *asked, is_live=is_live)
         # No other node may make a pod send a datagram to a program.
-        told = None if is_final or is_live else _passed_on(node, case, source, destination, port)
+        told = None if request.here or is_live else _passed_on(node, case, request)
         return told or _answer(node, case, question, is_live=is_live)
     except RouterDown as down:
         # A router that this user may not ask is not down.
@@ -66,33 +76,30 @@ def why(
             return _answer(kernel, case, question, is_live=is_live)
 
 
-def _passed_on(node: Node, case: Case, *words: str) -> tuple[str, int] | None:
+def _passed_on(node: Node, case: Case, request: WhyRequest) -> WhyResponse | None:
     """The answer of the node of an end, if this node has none. Raises Unusable."""
     # The node of the source chooses the pod behind a Service.
     is_service = case.translation is not None and case.translation.end.place is Place.OUTSIDE
     if case.is_here and not (is_service and case.source.place is Place.REMOTE_POD):
         return None
-    silent: list[str] = []
-    for peer in dict.fromkeys(end.peer for end in case.ends[: 1 if is_service else 2] if end.peer):
-        name = nickname(case.answers, peer)
-        if answer := passing.ask(node, peer, *words):
-            if answer.status not in (0, 1):
-                raise Unusable(printable(f"{name}: {answer.text}"))
-            lines = [*silent, f"{name} answers:", *answer.text.splitlines()]
-            return "\n".join(map(printable, lines)), answer.status
-        silent.append(f"{name} does not answer.")
-    return None
+    peers = (end.peer for end in case.ends[: 1 if is_service else 2] if end.peer)
+    return passing.ask(node, {peer: nickname(case.answers, peer) for peer in peers}, request)
 
 
-def _answer_for_group(node: Node, *words: str, is_live: bool) -> tuple[str, int]:
+def _answer_for_group(node: Node, *words: str, is_live: bool) -> WhyResponse:
     if is_live:
         raise Unusable("--live cannot trace a datagram to a group: leave it out")
     case, found = group.examine(node, *words)
-    lines = [str(case), "", *map(_line, found), "", *conclusion(found)]
-    return "\n".join(map(printable, lines)), int(any(step.is_blocking for step in found))
+    is_stopped = any(step.is_blocking for step in found)
+    return WhyResponse(
+        verdict=WhyResponse.VERDICT_FAILS if is_stopped else WhyResponse.VERDICT_NO_FAULT_FOUND,
+        connection=str(case),
+        steps=map(_message, found),
+        conclusion=conclusion(found),
+    )
 
 
-def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[str, int]:
+def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> WhyResponse:
     if not case.is_here:
         there = next((nickname(case.answers, end.peer) for end in case.ends if end.peer), "")
         advice = f": run the command on {there}" if there else ""
@@ -122,20 +129,27 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> tuple[st
         # The failure of the connection only follows from this.
         found = [step for step in found if step.part != connection.PART]
     is_stopped = any(step.is_blocking for step in found)
-    lines = [str(case), "", *map(_line, found), "", *(connection.lines(case) if is_live else ())]
-    is_leak = case.is_proven and bool(case.denied) and _is_one_destination(case)
-    if is_leak:
-        lines.append("The connection works, although a network policy denies it.")
-        lines.append("A node does not enforce its policies: run `weave status` on both nodes.")
+    if case.is_proven and case.denied and _is_one_destination(case):
+        verdict = WhyResponse.VERDICT_NOT_ENFORCED
+        lines = [
+            "The connection works, although a network policy denies it.",
+            "A node does not enforce its policies: run `weave status` on both nodes.",
+        ]
     elif case.is_proven and not is_stopped:
-        lines.append("No fault was found: the connection works.")
+        verdict, lines = WhyResponse.VERDICT_WORKS, ["No fault was found: the connection works."]
     else:
-        lines += conclusion(found)
-        lines += allowing.lines(case, found)
+        verdict = WhyResponse.VERDICT_FAILS if is_stopped else WhyResponse.VERDICT_NO_FAULT_FOUND
+        lines = [*conclusion(found), *allowing.lines(case, found)]
         lines += () if is_stopped or is_live else _hint(case)
     if case.is_offline:
         lines.append("The router of this node is down: start it, and read its log.")
-    return "\n".join(map(printable, lines)), int(is_stopped or is_leak)
+    return WhyResponse(
+        verdict=verdict,
+        connection=str(case),
+        steps=map(_message, found),
+        traces=connection.traces(case) if is_live else (),
+        conclusion=lines,
+    )
 
 
 def _is_one_destination(case: Case) -> bool:
@@ -193,5 +207,5 @@ def _hint(case: Case) -> Iterator[str]:
         yield "If it still fails, add `--live`: the pod then sends a test packet to the program."
 
 
-def _line(step: Step) -> str:
-    return f"{step.result.value:<5} {step.part:<12} {step.text}"
+def _message(step: Step) -> WhyResponse.Step:
+    return WhyResponse.Step(part=step.part, result=f"RESULT_{step.result.name}", text=step.text)

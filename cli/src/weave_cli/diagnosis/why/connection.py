@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from weave.diagnosis.v1.diagnosis_pb2 import WhyResponse
 from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.diagnosis.egress import name_of
@@ -74,19 +75,17 @@ def _packets(case: Case, trace: Trace) -> Iterator[tuple[str, Packet, str]]:
             yield node, packet, what
 
 
-def lines(case: Case) -> Iterator[str]:
+def traces(case: Case) -> Iterator[WhyResponse.Trace]:
     """Each chain that the packets have met."""
-    if case.trace is None:
-        return
-    for node, packet, what in _packets(case, case.trace):
-        yield f"{what} on {node}:"
+    for node, packet, what in _packets(case, case.trace) if case.trace else ():
         # Each rule that matches is an entry. The last one of a chain says how it ends.
         last = {chain.name: chain.verdict for chain in packet.chains}
-        for name, verdict in last.items():
-            yield f"      {verdict or '-':<8} {name}"
-        if packet.interface:
-            yield f"      leaves through {packet.interface} with the source address {packet.source}"
-        yield ""
+        yield WhyResponse.Trace(
+            title=f"{what} on {node}",
+            chains=(WhyResponse.Trace.Chain(name=k, verdict=v) for k, v in last.items()),
+            interface=packet.interface,
+            source=packet.source,
+        )
 
 
 def steps(case: Case) -> Iterator[Step]:

@@ -584,6 +584,53 @@ class DryRunResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Change(_message.Message):
+        """What happens to one policy."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        class _Kind:
+            ValueType = _typing.NewType("ValueType", _builtins.int)
+            V: _TypeAlias = ValueType  # noqa: Y015
+
+        class _KindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[DryRunResponse.Change._Kind.ValueType], _builtins.type):
+            DESCRIPTOR: _descriptor.EnumDescriptor
+            KIND_UNSPECIFIED: DryRunResponse.Change._Kind.ValueType  # 0
+            KIND_NEW: DryRunResponse.Change._Kind.ValueType  # 1
+            KIND_CHANGED: DryRunResponse.Change._Kind.ValueType  # 2
+            KIND_UNCHANGED: DryRunResponse.Change._Kind.ValueType  # 3
+            KIND_DELETED: DryRunResponse.Change._Kind.ValueType  # 4
+
+        class Kind(_Kind, metaclass=_KindEnumTypeWrapper): ...
+        KIND_UNSPECIFIED: DryRunResponse.Change.Kind.ValueType  # 0
+        KIND_NEW: DryRunResponse.Change.Kind.ValueType  # 1
+        KIND_CHANGED: DryRunResponse.Change.Kind.ValueType  # 2
+        KIND_UNCHANGED: DryRunResponse.Change.Kind.ValueType  # 3
+        KIND_DELETED: DryRunResponse.Change.Kind.ValueType  # 4
+
+        POLICY_FIELD_NUMBER: _builtins.int
+        KIND_FIELD_NUMBER: _builtins.int
+        NAMESPACE_FIELD_NUMBER: _builtins.int
+        policy: _builtins.str
+        """"NetworkPolicy shop/db"."""
+        kind: Global___DryRunResponse.Change.Kind.ValueType
+        namespace: _builtins.str
+        """The namespace of the pods that it selects, before and after. Empty: they may be in any."""
+        def __init__(
+            self,
+            *,
+            policy: _builtins.str = ...,
+            kind: Global___DryRunResponse.Change.Kind.ValueType = ...,
+            namespace: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "namespace", b"namespace", "policy", b"policy"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CHANGES_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     DIFFERENCES_FIELD_NUMBER: _builtins.int
@@ -605,8 +652,10 @@ class DryRunResponse(_message.Message):
     """From the connection tracking of this node."""
     connections_left_out: _builtins.int
     @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___DryRunResponse.Change]: ...
+    @_builtins.property
     def policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """What happens to each policy: "NetworkPolicy shop/db: new"."""
+        """The same as text: "NetworkPolicy shop/db: new"."""
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -627,6 +676,7 @@ class DryRunResponse(_message.Message):
     def __init__(
         self,
         *,
+        changes: _abc.Iterable[Global___DryRunResponse.Change] | None = ...,
         policies: _abc.Iterable[_builtins.str] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         differences: _abc.Iterable[Global___DryRunResponse.Difference] | None = ...,
@@ -641,7 +691,7 @@ class DryRunResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_pairs", b"allowed_pairs", "connections", b"connections", "connections_left_out", b"connections_left_out", "denied_pairs", b"denied_pairs", "differences", b"differences", "differences_left_out", b"differences_left_out", "is_incomplete", b"is_incomplete", "node", b"node", "notes", b"notes", "policies", b"policies", "record", b"record"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed_pairs", b"allowed_pairs", "changes", b"changes", "connections", b"connections", "connections_left_out", b"connections_left_out", "denied_pairs", b"denied_pairs", "differences", b"differences", "differences_left_out", b"differences_left_out", "is_incomplete", b"is_incomplete", "node", b"node", "notes", b"notes", "policies", b"policies", "record", b"record"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
