@@ -729,6 +729,7 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
+            runAsGroup: 56792
             runAsUser: 0
           volumeMounts:
             - {name: run, mountPath: /run/weave}

@@ -8,8 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli.tests.test_cluster import REPORT, cluster, item
+from cli.tests.test_cluster import cluster, item
 from tests.k8s.plugin import results
+from weave.diagnosis.v1.diagnosis_pb2 import WhyResponse
 from weave.router.v1.router_pb2 import ListGroupsResponse
 from weave_cli.cluster import check, probe
 from weave_cli.cluster.status import Summary
@@ -24,7 +25,7 @@ SERVICE = ["10.96.0.9", "fd01::9"]
 
 
 @pytest.fixture
-def world(cluster, monkeypatch):  # noqa: C901 - its functions are the cluster
+def world(cluster, node, monkeypatch):  # noqa: C901 - its functions are the cluster
     """Two healthy nodes with both families. `fault` gets the asking pod and a probe."""
 
     def start(spec):
@@ -55,9 +56,11 @@ def world(cluster, monkeypatch):  # noqa: C901 - its functions are the cluster
             asked = [(where[0], *each) for each in json.loads(stdin)]
             made.probes += asked
             return Done(0, json.dumps([made.fault(*each) for each in asked]), "")
-        answers = {"report": REPORT, "api": "10.96.0.1 443\n", "why": "\n\nthe rule"}
-        groups = json.dumps({"multicast": {"off": made.no_multicast.get(where[0], "")}})
-        return Done(words[0] == "why", answers.get(words[0], groups), "")
+        return Done(0, "10.96.0.1 443\n", "")
+
+    def reach(agent):
+        off = made.no_multicast.get(agent, "")
+        node.answers["router", "ListGroups"] = ListGroupsResponse(off=off)
 
     def objects(self, kind, namespace="", name="", labels="", fields=""):
         return made.pods if "check" in labels else listed(self, kind, namespace, name, labels)
@@ -74,7 +77,10 @@ def world(cluster, monkeypatch):  # noqa: C901 - its functions are the cluster
     endpoints = {"daemonEndpoints": {"kubeletEndpoint": {"Port": 10251}}}
     cluster.objects.append(item("Node", "n2", status=endpoints))
     healthy = {node: Summary([], "ready", ranges=["10.32.0.0/12"]) for node in HOSTS}
-    listed = Kubectl.objects
+    cluster.diagnosis["Why"] = lambda _: [
+        WhyResponse(verdict="VERDICT_FAILS", conclusion=["the rule"])
+    ]
+    cluster.reach, listed = reach, Kubectl.objects
     monkeypatch.setattr(check, "summaries", lambda _: healthy)
     for name, method in (("run", run), ("python", python), ("objects", objects)):
         monkeypatch.setattr(Kubectl, name, method)
@@ -174,7 +180,7 @@ def test_kernel_without_multicast_is_no_fault(world, agents, result):
         "no answer" * (kind == "udp" and crosses(pod, name))
     )
 
-    _, found, text = world.check()
+    _, found, text = world.check("--parallel=1")
 
     assert found["multicast"] == result
     assert "it needs `dup` of nftables" in text

@@ -7,21 +7,33 @@ import subprocess
 import sys
 import tarfile
 import threading
-from pathlib import Path
 from types import SimpleNamespace
+from typing import NamedTuple
 
 import pytest
 
+from cli.tests.carrying import carried
+from weave.diagnosis.v1 import diagnosis_pb2 as pb
+from weave.npc.v1 import npc_pb2
 from weave_cli.cluster import __main__ as command
 from weave_cli.cluster import probe, redaction, verdicts
 from weave_cli.cluster.agents import selector
 from weave_cli.cluster.status import Summary
 from weave_cli.console.failure import Unusable
-from weave_cli.policies import policy_files
-from weave_cli.sources.kubectl import Done, Kubectl
+from weave_cli.sources.kubectl import Kubectl
+from weave_model.problem import Problem, Severity
+from weave_runtime.problems import problem_file
+from weave_runtime.problems.problem_list import write_problem
 
-REPORT = (Path(__file__).parent / "golden" / "report.txt").read_text()
 READY = [{"type": "Ready", "status": "True"}]
+WORKS = pb.WhyResponse(verdict=pb.WhyResponse.VERDICT_WORKS)
+
+
+class Asked(NamedTuple):
+    agent: str
+    container: str
+    call: str
+    request: bytes
 
 
 def item(kind, name, namespace="shop", status=None, **spec):
@@ -38,8 +50,11 @@ def pod(name, node, namespace="shop", container="weave", phase="Running", **spec
 
 
 @pytest.fixture
-def cluster(monkeypatch, capsys):
-    """On n2 only cni-shim runs, n3 is down, and n4 has no agent."""
+def cluster(node, monkeypatch, capsys):
+    """On n2 only cni-shim runs, n3 is down, and n4 has no agent. The mesh brings no summary.
+
+    `reach` gets the name of an agent before each exec. It may raise, or change the fake node.
+    """
     chosen = {"matchLabels": {"name": "next"}}
     template = {"spec": {"containers": [{"command": ["weave_gossip"]}]}}
     wanted = {"desiredNumberScheduled": 4}
@@ -68,36 +83,99 @@ def cluster(monkeypatch, capsys):
             if name in ("", each["metadata"]["name"])
         ]
 
-    def python(_, where, source, *words, **options):
-        made.asked.append((where[0], where[2], *words))
-        return made.answer(where[0])
+    def ask(_, where, question, timeout_s):
+        def note(name, asked):
+            made.asked.append(Asked(where[0], where[2], name, asked.request))
+
+        made.reach(where[0])
+        with carried(node.run_dir, made.diagnosis, note) as services:
+            return question(services)
 
     def run(*words):
         return command.main(words), "".join(capsys.readouterr())
 
-    made = SimpleNamespace(objects=objects, asked=[], answer=lambda _: Done(0, REPORT, ""), run=run)
+    made = SimpleNamespace(objects=objects, asked=[], reach=lambda _: None, run=run)
+    made.diagnosis = {"ListSummaries": lambda _: [], "Why": lambda _: [WORKS]}
+    made.diagnosis["Verify"] = lambda _: [pb.VerifyResponse(interfaces=1)]
     monkeypatch.setattr(command.signal, "signal", lambda *_: None)
     monkeypatch.setattr(Kubectl, "objects", listed)
-    monkeypatch.setattr(Kubectl, "python", python)
+    monkeypatch.setattr(Kubectl, "ask", ask)
     return made
 
 
+def failing(agent, cause):
+    """A value for `reach`."""
+
+    def reach(name):
+        if agent in (name, "all"):
+            raise Unusable(cause)
+
+    return reach
+
+
 def test_status_names_each_node_without_an_answer(cluster):
-    cluster.answer = lambda name: Done(0, REPORT if name == "a2" else "{}", "")
+    cluster.reach = failing("a1", "kubectl exec: i/o timeout")
 
     status, text = cluster.run("status")
 
     assert status == 1
-    assert ("a2", "--container=cni-shim", "report") in cluster.asked
-    assert "n1: this command cannot read its report" in text
+    assert ("a2", "--container=cni-shim", "GetSummary", b"") in cluster.asked
+    assert "n1: kubectl exec: i/o timeout" in text
     assert "n2: router: route 10.40.0.0/16 on br-x overlaps" in text
     assert "n3: the node is down" in text
     assert "n4: the node has no agent" in text
 
 
-def test_flows_of_the_others_remain_if_a_node_is_too_old(cluster, weave):
-    answers = {"a1": Done(2, "", "no command"), "a2": Done(0, weave("flows", "-ojson").out, "")}
-    cluster.answer = answers.get
+def test_status_needs_an_exec_only_for_nodes_that_the_mesh_does_not_bring(cluster):
+    cluster.objects += [each for n in range(40) for each in agent_with_node(n)]
+    fine = pb.Summary(ready=True, version="1", attachments=1)
+    told = [pb.ListSummariesResponse(node=f"m{n}", summary=fine) for n in range(1, 40)]
+    cluster.diagnosis["ListSummaries"] = lambda _: told
+
+    _, text = cluster.run("status")
+
+    assert sorted(each[::2] for each in cluster.asked) == [
+        *(("a1", "GetSummary"), ("a2", "GetSummary")),
+        *(("b0", "GetSummary"), ("b0", "ListSummaries")),
+    ]
+    assert [line.split()[1:3] for line in text.splitlines()[2:41]] == [["ready", "1"]] * 39
+
+
+def agent_with_node(number):
+    return pod(f"b{number}", f"m{number}", "net"), item("Node", f"m{number}")
+
+
+def test_status_leaves_out_the_agent_of_a_deleted_node(cluster):
+    cluster.objects.append(pod("gone", "deleted", "net"))
+
+    assert "deleted" not in cluster.run("status")[1]
+
+
+def test_agent_that_is_not_ready_for_a_listed_cause_has_one_problem(cluster):
+    cluster.objects[0]["status"]["conditions"] = []
+    summary = pb.Summary()
+    summary.problems.append(
+        write_problem(Problem("gossip", "other", Severity.ERROR, "Calico runs here", "Remove it"))
+    )
+    cluster.diagnosis["GetSummary"] = lambda _: [pb.GetSummaryResponse(summary=summary)]
+
+    _, text = cluster.run("status", "--node=n1")
+
+    assert text.splitlines()[3:] == ["n1: gossip: Calico runs here. Remove it"]
+
+
+@pytest.mark.parametrize("part", ["ipam", "paths", "encryption", "connections"])
+def test_part_of_status_is_what_the_node_prints(cluster, node, weave, part):
+    left = Problem("ipam", "store", Severity.ERROR, "the disk is full", "Free some space")
+    node.down("ipam")
+    problem_file.write(node.run_dir / "ipam", [left])
+    own = weave("status", part)
+
+    assert cluster.run("status", part, "--node=n1") == (own.status, f"== n1\n{own.out}\n")
+
+
+def test_flows_of_the_others_remain_if_a_node_does_not_answer(cluster):
+    cluster.reach = failing("a1", "no command")
 
     status, text = cluster.run("flows")
 
@@ -107,17 +185,16 @@ def test_flows_of_the_others_remain_if_a_node_is_too_old(cluster, weave):
 
 
 def test_large_cluster_is_asked_by_few_threads(cluster):
-    cluster.objects += [pod(f"b{n}", f"m{n}", "net") for n in range(58)]
+    cluster.objects += [each for n in range(58) for each in agent_with_node(n)]
     threads, together = set(), threading.Barrier(3)
 
-    def answer(_):
+    def reach(_):
         threads.add(threading.get_ident())
         together.wait(30)
-        return Done(0, REPORT, "")
 
-    cluster.answer = answer
+    cluster.reach = reach
 
-    cluster.run("--parallel=3", "status")
+    cluster.run("--parallel=3", "policy", "staged")
 
     assert (len(cluster.asked), len(threads)) == (60, 3)
     assert "--parallel=61" in cluster.run("flows", "-f")[1]
@@ -136,8 +213,9 @@ def test_large_cluster_is_asked_by_few_threads(cluster):
 def test_why_resolves_names_and_chooses_the_node(cluster, words, asked):
     cluster.run("why", *words.split())
 
-    ((agent, _, _, *ends),) = cluster.asked
-    assert [agent, *ends] == asked.split()
+    ((agent, *_, request),) = cluster.asked
+    request = pb.WhyRequest.FromString(request)
+    assert [agent, request.source, request.destination, request.port] == asked.split()
 
 
 @pytest.mark.parametrize(
@@ -233,6 +311,7 @@ def test_report_hides_planted_secrets_and_names_what_is_missing(cluster, monkeyp
     assert '"WEAVE_MTU": "1234"' in whole
     assert "redis://REDACTED@db" in whole
     assert "n3/weave.log: the node is down" in whole
+    assert all(each in whole for each in ('"ProblemList"', "no difference: 1 interface of pods"))
 
 
 def test_kubectl_that_hangs_is_ended(tmp_path, monkeypatch):
@@ -312,18 +391,13 @@ def test_no_second_signal_interrupts_the_cleanup(cluster, monkeypatch):
 
 def test_dry_run_sends_any_character_so_that_an_agent_reads_it(cluster, monkeypatch, tmp_path):
     policy = {"kind": "NetworkPolicy", "note": "\U0001f512 \xe4\x7f\x85\u2028 \\ud83d\\udd12"}
-    given, sent = tmp_path / "given", tmp_path / "sent"
+    given = tmp_path / "given"
     given.write_text(json.dumps(policy))
-
-    def python(*_, stdin, **options):
-        sent.write_bytes(stdin.encode())
-        return Done(0, "", "")
-
-    monkeypatch.setattr(Kubectl, "python", python)
 
     cluster.run("policy", "dry-run", "-n", "shop", "--node=n1", str(given))
 
-    assert [json.loads(each.object) for each in policy_files.read([str(sent)])] == [policy]
+    [sent] = npc_pb2.DryRunRequest.FromString(cluster.asked[0].request).documents
+    assert (json.loads(sent.object), sent.place.startswith(str(given))) == (policy, True)
 
 
 @pytest.mark.parametrize(
@@ -342,10 +416,8 @@ def test_report_hides_variables_that_are_not_declared_harmless(name):
     assert redaction.hidden_values([pod]) == ["planted"]
 
 
-def test_record_of_the_others_remains_and_names_the_missing_nodes(cluster, weave):
-    told = weave("flows", "--since=1h", "--output=record").out
-    failed = Done(2, "", "npc does not answer")
-    cluster.answer = {"a1": Done(0, told, ""), "a2": failed}.get
+def test_record_of_the_others_remains_and_names_the_missing_nodes(cluster):
+    cluster.reach = failing("a2", "npc does not answer")
 
     status, text = cluster.run("flows", "-n", "shop", "--since", "1h")
 

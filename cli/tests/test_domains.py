@@ -5,14 +5,15 @@ import json
 import grpc
 import pytest
 
-from cli.tests.test_cluster import cluster, item, pod
+from cli.tests.test_cluster import agent_with_node, cluster, failing, item, pod
 from cli.tests.why_node import WEB, pods
+from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
+from weave.npc.v1 import npc_pb2
 from weave.npc.v1 import npc_pb2 as pb
 from weave.router.v1 import router_pb2
 from weave_cli.cluster import names
 from weave_cli.console.failure import Unusable
 from weave_cli.diagnosis.why import far
-from weave_cli.sources.kubectl import Done
 
 __all__ = ["cluster", "pods"]
 
@@ -156,12 +157,10 @@ def test_staged_lists_names_first_and_by_their_domain(node, weave):
     ]
 
 
-def test_staged_of_a_cluster_is_the_sum_and_names_a_failing_agent(cluster, node, weave):
-    cluster.objects.append(pod("a5", "n5", "net"))
+def test_staged_of_a_cluster_is_the_sum_and_names_a_failing_agent(cluster, node):
+    cluster.objects += agent_with_node(5)
     node.answers["npc", "ListDrops"] = staged({"domain": NAME})
-    new = Done(0, weave("policy", "staged", "-ojson").out, "")
-    failed = Done(2, "", "npc does not answer")
-    cluster.answer = lambda agent: failed if agent == "a2" else new
+    cluster.reach = failing("a2", "npc does not answer")
 
     status, text = cluster.run("policy", "staged")
 
@@ -180,8 +179,9 @@ def test_plugin_takes_objects_before_domains(cluster, verb, word, passed):
 
     cluster.run(*verb.split(), "-n", "shop", "web", word, "443")
 
-    [(agent, *_, destination, _)] = cluster.asked
-    assert (agent, destination) == ("a2", passed)
+    [(agent, *_, request)] = cluster.asked
+    kind = WhyRequest if verb == "why" else npc_pb2.ExplainRequest
+    assert (agent, kind.FromString(request).destination) == ("a2", passed)
 
 
 def test_plugin_needs_no_list_of_objects_for_a_name_with_a_final_dot(cluster, monkeypatch):

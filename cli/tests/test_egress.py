@@ -3,18 +3,19 @@
 import json
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from cli.tests.test_check import world
-from cli.tests.test_cluster import REPORT, cluster
+from cli.tests.test_cluster import cluster
 from cli.tests.why_node import WEB, pods
+from weave.diagnosis.v1.diagnosis_pb2 import ListSummariesResponse
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.cluster import check
 from weave_cli.cluster.egress import faults
 from weave_cli.cluster.status import Summary, with_lags
 from weave_cli.diagnosis.egress import Entry, Gateway, Holder
-from weave_cli.sources.kubectl import Done
+from weave_cli.diagnosis.summary import summary
+from weave_client import Node
 from weave_client.testing.answers import N2
 
 __all__ = ["cluster", "pods", "world"]
@@ -106,9 +107,12 @@ def test_faults_follow_from_the_views_of_all_nodes(nodes, expected):
     assert all(part in each for part, each in zip(expected, found, strict=True))
 
 
-def test_plugin_shows_an_entry_once_and_names_an_old_agent(cluster, node, weave):
+def test_plugin_shows_an_entry_once_and_names_an_old_agent(cluster, node):
+    plain = summary(Node(node.run_dir))
     configure(node)
-    cluster.answer = {"a1": Done(0, weave("report").out, ""), "a2": Done(0, REPORT, "")}.get
+    told = {"n1": summary(Node(node.run_dir)), "n2": plain}
+    listed = [ListSummariesResponse(node=name, summary=each) for name, each in told.items()]
+    cluster.diagnosis["ListSummaries"] = lambda _: listed
 
     status, text = cluster.run(*ASKED)
 
@@ -126,7 +130,7 @@ def test_plugin_finds_no_fault_without_the_option(cluster):
 def test_check_has_a_line_only_if_there_are_entries(world, gateway, result):
     nodes = check.summaries(None)
     for name, each in nodes.items():
-        entries = [] if gateway is None else msgspec.to_builtins(view(gateway))
+        entries = [] if gateway is None else view(gateway)
         nodes[name] = replace(each, egress=entries)
 
     assert world.check()[1].get("egress") == result

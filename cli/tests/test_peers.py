@@ -1,20 +1,24 @@
 """Questions that a node passes on, and the problems that it publishes."""
 
 import asyncio
-import json
+import queue
 from types import SimpleNamespace
 
 import pytest
 
 from cli.tests.why_node import OF_N3, REMOTE, answer_of_n2, item
+from weave.diagnosis.v1 import diagnosis_pb2
+from weave.diagnosis.v1.carrier_pb2 import Answer, Question
 from weave.gossip.v1 import gossip_pb2 as pb
 from weave.npc.v1 import npc_pb2
 from weave.router.v1.inspection_pb2 import InspectionAnswer, InspectionQuestion
-from weave_cli.diagnosis.why import passing
+from weave_cli.diagnosis.summary import summaries
 from weave_cli.sidecar import peers
+from weave_cli.sources import mesh
 from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Cluster, Problem
 from weave_cli.web.problems import Published, problems
+from weave_client import Node
 from weave_client.testing.answers import N2, gossip_status
 from weave_runtime.testing.waiting import eventually
 
@@ -24,12 +28,16 @@ def payloads(node, name):
 
 
 def test_why_prints_the_answer_of_the_source_node(pods, weave, monkeypatch):
-    monkeypatch.setattr(passing, "os", SimpleNamespace(urandom=lambda _: b""))
-    answer_of_n2(pods, monkeypatch, rb'{"id":"","status":1,"text":"it\nfails\u001b"}')
+    monkeypatch.setattr(mesh, "os", SimpleNamespace(urandom=bytes))
+    told = diagnosis_pb2.WhyResponse(
+        verdict="VERDICT_FAILS", connection="it", conclusion=["fails\x1b"]
+    )
+    answer = Answer(response=told.SerializeToString(), end=Answer.End())
+    answer_of_n2(pods, monkeypatch, answer.SerializeToString())
 
     done = weave("why", REMOTE, OF_N3, "80")
 
-    assert (done.status, done.out) == (1, "n2 answers:\nit\nfails?\n")
+    assert (done.status, done.out) == (1, "n2 answers:\nit\n\n\nfails?\n")
     assert [weave("why", flag, REMOTE, OF_N3).status for flag in ("--here", "--live")] == [2, 2]
 
 
@@ -44,24 +52,78 @@ def test_why_knows_attached_containers_of_all_nodes(pods, weave, monkeypatch):
     assert InspectionQuestion.FromString(payloads(pods, "Send")[0]).pod == "/db_1"
 
 
+def question(number, method, request):
+    asked = Question(id=number, method=method, request=request.SerializeToString())
+    return asked.SerializeToString()
+
+
 @pytest.mark.slow
-async def test_node_answers_one_question_at_a_time_and_takes_no_option(pods):
-    asked = [{"id": each, "source": "n1", "destination": "n2", "port": "--live"} for each in "ab"]
-    messages = [b"\xff", *(json.dumps(each).encode() for each in asked)]
+async def test_peer_gets_a_summary_and_one_why_at_a_time_and_nothing_else(pods):
+    why = diagnosis_pb2.WhyRequest(
+        source="shop/web", destination="shop/db", port="53/UDP", live=True
+    )
+    messages = [
+        b"\xff",
+        *(question(number, mesh.WHY, why) for number in (1, 2)),
+        question(3, "/weave.npc.v1.Npc/ReadRecord", npc_pb2.ReadRecordRequest()),
+        question(4, mesh.SUMMARY, diagnosis_pb2.GetSummaryRequest()),
+    ]
     once = iter([[pb.ReceiveResponse(source=N2, payload=each) for each in messages]])
     pods.answers["gossip", "Receive"] = lambda _: next(once, [])
     pods.answers["gossip", "Send"] = pb.SendResponse()
     pods.answers["gossip", "Publish"] = pb.PublishResponse()
 
     serving = asyncio.create_task(peers.serve(pods.run_dir))
-    await eventually(lambda: len(payloads(pods, "Send")) == 3 and payloads(pods, "Publish"))
+    await eventually(lambda: len(payloads(pods, "Send")) == 5 and payloads(pods, "Publish"))
     serving.cancel()
     await asyncio.wait([serving])
 
-    answers = {each["id"]: each["text"] for each in map(json.loads, payloads(pods, "Send"))}
-    assert "'--live' is not a port" in answers["a"]
-    assert "try again" in answers["b"]
+    answers = {each.id: each for each in map(Answer.FromString, payloads(pods, "Send"))}
+    assert "from shop/web" in diagnosis_pb2.WhyResponse.FromString(answers[1].response).connection
+    traces = [request for _, rpc, request in pods.requests if rpc == "TraceConnection"]
+    assert {each.withheld for each in traces} == {True}
+    assert "try again" in answers[2].end.details
+    assert (answers[3].end.details, answers[3].response) == ("a peer may not ask that", b"")
+    assert diagnosis_pb2.GetSummaryResponse.FromString(answers[4].response).summary.peers == 2
     assert b"br-x overlaps" in payloads(pods, "Publish")[0]
+
+
+def test_summaries_of_many_peers_come_in_turns_and_leave_out_doubtful_ones(node, monkeypatch):
+    monkeypatch.setattr(mesh, "_SILENCE_S", 0.5)
+    names = {f"{number:012x}": f"m{number}" for number in range(200)} | {"twin": "m7"}
+    status = pb.GetStatusResponse(name="own", nickname="n1")
+    for peer, name in names.items():
+        status.peers.add(name=peer, nickname=name, reachable=name != "m8")
+    sent, unanswered = queue.Queue(), []
+
+    def send(request):
+        sent.put(request)
+        unanswered.append(sent.qsize())
+        return pb.SendResponse()
+
+    def answer(_):
+        for _ in range(198):
+            request = sent.get(timeout=30)
+            told = diagnosis_pb2.GetSummaryResponse(summary={"version": names[request.peer]})
+            number = Question.FromString(request.payload).id
+            reply = Answer(id=number, response=told.SerializeToString(), end=Answer.End())
+            source = "stranger" if names[request.peer] == "m9" else request.peer
+            yield pb.ReceiveResponse(source=source, payload=reply.SerializeToString())
+
+    def handle(service, rpc, request, context, handle=node.handle):
+        if rpc == "Receive":
+            context.send_initial_metadata(())
+        return handle(service, rpc, request, context)
+
+    node.answers |= {("gossip", "Send"): send, ("gossip", "Receive"): answer}
+    node.answers["gossip", "GetStatus"], node.handle = status, handle
+
+    with Node(node.run_dir) as services:
+        found = dict(summaries(services, {"n1", *names.values()}))
+
+    assert {*names.values(), "n1"} - found.keys() == {"m7", "m8", "m9"}
+    assert all(each.version == name for name, each in found.items() if name != "n1")
+    assert max(unanswered) <= 48
 
 
 async def test_agent_publishes_problems_of_gossip_without_a_list_of_all_peers(pods):

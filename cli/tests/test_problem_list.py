@@ -11,6 +11,7 @@ import pytest
 
 from weave_cli.cluster import status as cluster_status
 from weave_cli.diagnosis.problem_list import problem_list
+from weave_cli.diagnosis.summary import summary as node_summary
 from weave_cli.sidecar import events, observer
 from weave_cli.sidecar.events import LASTS_S, PAUSE_S, Events, Notices
 from weave_cli.sources.answers import Answers, ask
@@ -89,20 +90,14 @@ def test_file_of_a_service_that_answers_is_ignored(node):
         assert CRASH not in problem_list(ask(asked, "router"))
 
 
-def test_cluster_status_prints_the_list_and_no_other_field(node, weave):
+def test_cluster_status_prints_the_list_and_no_other_field(node):
     node.answers["ipam", "GetStatus"].problem_list.extend(write_problems([SCARCE]))
     node.answers["router", "GetStatus"].ClearField("problem_list")
 
-    summary = cluster_status._summary(json.loads(weave("report").out), READY_POD)
+    with Node(node.run_dir) as asked:
+        summary = cluster_status._summary(node_summary(asked), READY_POD)
 
     assert summary.problems == ["ipam: 2 to 4 are left. Widen the range"]
-
-
-def test_cluster_status_derives_the_problems_of_an_agent_without_a_list(weave):
-    report = json.loads(weave("report").out)
-    del report["ProblemList"]
-
-    assert "the mesh does not reach n3" in cluster_status._summary(report, READY_POD).problems
 
 
 def test_published_text_has_the_remedy():

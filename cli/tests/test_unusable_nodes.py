@@ -5,9 +5,9 @@ import json
 import pytest
 
 from cli.tests.test_check import world
-from cli.tests.test_cluster import cluster, item
-from weave_cli.console.failure import Unusable
-from weave_cli.sources.kubectl import Done, Kubectl
+from cli.tests.test_cluster import cluster, failing, item
+from weave.diagnosis.v1 import diagnosis_pb2 as pb
+from weave_cli.sources.kubectl import Kubectl
 
 __all__ = ["cluster", "world"]
 
@@ -25,9 +25,8 @@ PAST = "2020-01-01T00:00:00Z"
 
 @pytest.fixture(autouse=True)
 def healthy(cluster):
-    router = {"Name": "a", "DataPath": {"Attachments": 0}}
-    cluster.report = {"Ready": True, "Version": "1", "Router": router, "Problems": {}}
-    cluster.answer = lambda _: Done(0, json.dumps(cluster.report), "")
+    cluster.summary = pb.Summary(ready=True, version="1", attachments=0)
+    cluster.diagnosis["GetSummary"] = lambda _: [pb.GetSummaryResponse(summary=cluster.summary)]
     folders = {"cni-bin": "/opt/cni/bin", "cni-conf": "/etc/cni/net.d"}
     for agent in cluster.objects[:2]:
         agent["spec"]["volumes"] = [
@@ -117,7 +116,7 @@ def test_status_explains_a_node_that_is_not_ready(cluster, message, advice):
     cluster.objects.append(item("Node", "n1", status={"conditions": conditions}))
 
     code, text = status(cluster)
-    cluster.report["Ready"] = False
+    cluster.summary.ready = False
 
     assert code == 1
     assert advice in text
@@ -133,10 +132,7 @@ def test_status_explains_a_node_that_is_not_ready(cluster, message, advice):
     ],
 )
 def test_status_names_a_shared_address_although_exec_fails(cluster, one, other):
-    def refuse(_):
-        raise Unusable("unable to upgrade connection: pod does not exist")
-
-    cluster.answer = refuse
+    cluster.reach = failing("all", "unable to upgrade connection: pod does not exist")
     cluster.objects += with_addresses("n1", *one), with_addresses("n2", *other)
 
     assert f"n2: the Nodes n1, n2 share the address {one[0]}: " in status(cluster)[1]
@@ -174,7 +170,7 @@ def test_slow_pod_is_no_suspicion_during_a_migration(cluster):
 
 
 def test_status_quotes_the_last_words_of_a_container(cluster):
-    cluster.report["Ready"] = False
+    cluster.summary.ready = False
     router = {"name": "router", "ready": False, "state": {"waiting": {"reason": "BackOff"}}}
     router["lastState"] = {"terminated": {"message": "the kernel lacks CONFIG_NF_TABLES"}}
     cluster.objects[0]["status"]["containerStatuses"].append(router)
@@ -204,7 +200,7 @@ def test_check_fails_if_a_pod_gets_another_network(world):
     [("10.88.0.2", "2021", 1), ("10.88.0.2", "2019", 0), ("10.32.0.2", "2021", 0)],
 )
 def test_status_finds_a_new_pod_in_another_network(cluster, address, start, code):
-    cluster.report["IPAM"] = {"Range": "10.32.0.0/12", "Conflicts": []}
+    cluster.summary.ranges.append("10.32.0.0/12")
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": PAST}
     cluster.objects[0]["status"]["conditions"] = [ready]
     runs = {"phase": "Running", "podIPs": [{"ip": address}], "startTime": start + PAST[4:]}

@@ -1,25 +1,31 @@
 """`kubectl weave` without pods/exec: the real viewer, in front of the real service `remote`."""
 
 import asyncio
-import json
-import queue
+import contextlib
 import socket
 import subprocess
 import sys
+import threading
 
 import grpc
 import pytest
 
-from cli.tests.test_cluster import cluster, pod
-from cli.tests.why_node import REMOTE
+from cli.tests.test_cluster import cluster, failing, pod
+from cli.tests.why_node import WEB
 from services.remote.tests.place import Place
+from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
+from weave.diagnosis.v1.diagnosis_pb2_grpc import add_DiagnosisServicer_to_server
 from weave.gossip.v1 import gossip_pb2
 from weave.npc.v1 import npc_pb2
+from weave.router.v1 import router_pb2
+from weave_cli.carrier.channel import Stream
 from weave_cli.console.failure import Unusable
+from weave_cli.sidecar.servicer import Servicer
 from weave_cli.sources.kubectl import Kubectl
-from weave_cli.viewer.messages import Question, line
+from weave_client import Node, ServiceError, errors_of
 from weave_client.testing import answers
-from weave_client.testing.answers import N1, N2
+from weave_client.testing.answers import N2
+from weave_runtime.rpc.server import Server
 
 __all__ = ["cluster"]
 
@@ -37,11 +43,7 @@ main(sys.argv[1], "0")
 @pytest.fixture
 def refused(cluster):
     """The API server refuses exec. Only n1 and n2 are in the cluster."""
-
-    def refuse(_):
-        raise Unusable(f"kubectl exec: {FORBIDDEN}")
-
-    cluster.answer = refuse
+    cluster.reach = failing("all", f"kubectl exec: {FORBIDDEN}")
     gone = ("a3", "n3", "n4")
     cluster.objects[:] = [each for each in cluster.objects if each["metadata"]["name"] not in gone]
     for each in cluster.objects:
@@ -49,11 +51,23 @@ def refused(cluster):
     return cluster
 
 
+@contextlib.asynccontextmanager
+async def diagnosing(node):
+    """Serves as the container `weave` does. The mesh has no route to a peer."""
+    node.answers["gossip", "Receive"] = []
+    node.fail("gossip", "Send", grpc.StatusCode.NOT_FOUND, "no route")
+    with Node(node.run_dir) as services:
+        server = Server(node.run_dir / "diagnosis" / "api.sock", ready=lambda: "")
+        server.add(add_DiagnosisServicer_to_server, Servicer(services, node.run_dir))
+        async with server:
+            yield
+
+
 @pytest.fixture
 async def viewer(node, tmp_path):
     """The port of a viewer with a certificate that only reads."""
     place = Place(node, tmp_path)
-    async with place.serving(answers_why=True):
+    async with place.serving(answers_why=True), diagnosing(node):
         place.certificates("page")
         words = sys.executable, "-c", VIEWER, tmp_path / "page", place.address.partition(":")[2]
         process = await asyncio.create_subprocess_exec(*words, stdout=subprocess.PIPE)
@@ -91,19 +105,26 @@ async def test_lost_port_forward_is_opened_again(plugin, viewer, monkeypatch):
 
     monkeypatch.setattr(Kubectl, "run", forward)
 
-    await plugin("status", "--parallel=1", "--node=n1", "--node=n2")
+    await plugin("policy", "staged", "--parallel=1", "--node=n1", "--node=n2")
 
     assert len(forwards) == 2
 
 
-async def ask(port, data):
-    def read():
-        with socket.create_connection(("127.0.0.1", port), 30) as connection:
-            connection.sendall(data)
-            with connection.makefile("rb") as lines:
-                return [json.loads(each) for each in lines]
+async def ask(port, question, host="127.0.0.1", limit_s=None):
+    """Returns the error of a question that the viewer carries."""
 
-    return await asyncio.to_thread(read)
+    def refused():
+        with (
+            socket.create_connection(("127.0.0.1", port), 30) as connection,
+            connection.makefile("rb") as reader,
+            Stream(reader, connection.makefile("wb"), host, limit_s).node() as node,
+            pytest.raises(ServiceError) as error,
+            errors_of("viewer"),
+        ):
+            question(node)
+        return error.value
+
+    return await asyncio.to_thread(refused)
 
 
 @pytest.mark.slow
@@ -144,72 +165,56 @@ async def test_recorded_dry_run_and_causes_of_drops_work_without_exec(plugin, no
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("source", "peer"), [("shop/web-1", N1), (REMOTE, N2)])
-async def test_node_of_the_source_runs_why(plugin, pods, source, peer):
-    sent = queue.Queue()
+async def test_why_and_parts_of_status_work_without_exec(plugin, pods, weave):
+    own = weave("why", WEB, "outside", "80")
 
-    def send(request):
-        sent.put(request)
-        return gossip_pb2.SendResponse()
+    status, text = await plugin("why", WEB, "outside", "80", "--node=n1")
 
-    def receive(request):
-        question = sent.get(timeout=30)
-        answer = json.loads(question.payload) | {"status": 1, "text": f"{question.peer} says no"}
-        yield gossip_pb2.ReceiveResponse(source=question.peer, payload=json.dumps(answer).encode())
-
-    def handle(service, rpc, request, context, handle=pods.handle):
-        if rpc == "Receive":
-            context.send_initial_metadata(())
-        return handle(service, rpc, request, context)
-
-    pods.answers |= {("gossip", "Send"): send, ("gossip", "Receive"): receive}
-    pods.handle = handle
-
-    status, text = await plugin("why", source, "outside", "80")
-
-    assert (status, f"{peer} says no" in text) == (1, True)
+    assert (status, own.out in text) == (own.status, True)
+    assert weave("status", "ipam").out in (await plugin("status", "ipam"))[1]
 
 
 @pytest.mark.slow
-async def test_viewer_refuses_all_that_does_not_only_read(viewer, node, tmp_path):
-    key = str(tmp_path / "page" / "tls.key")
-    questions = {
-        "reset --force": "needs pods/exec",
-        "policy verify": "needs pods/exec",
-        "web --port=0": "needs pods/exec",
-        "why a/b c/d --live": "--live needs pods/exec",
-        f"policy dry-run {key}": "only from the standard input",
-        f"policy dry-run - -f {key}": "only from the standard input",
-        "nonsense": "does not know",
-    }
+async def test_viewer_refuses_all_that_its_role_does_not_give(viewer, node):
+    questions = [
+        lambda node: node.router.Reset(router_pb2.ResetRequest()),
+        lambda node: node.npc.Verify(npc_pb2.VerifyRequest()),
+        lambda node: node.allocations(),
+        lambda node: node.diagnosis.Why(WhyRequest(live=True)),
+    ]
 
-    for words, reason in questions.items():
-        *_, error, last = await ask(viewer, line(Question("127.0.0.1", words.split())))
-        assert (reason in error["err"], last) == (True, {"status": 2}), words
-    assert "does not appear" in str(await ask(viewer, line(Question("unix:/x", ["status"]))))
-    assert "cannot read" in str(await ask(viewer, b"GET / HTTP/1.1\n"))
+    errors = [await ask(viewer, each) for each in questions]
+
+    assert {each.code for each in errors} == {grpc.StatusCode.PERMISSION_DENIED}
+    assert "needs pods/exec" in errors[0].reason
+    assert "does not appear" in str(await ask(viewer, Node.paths, host="unix:/x"))
     assert node.requests == []
 
 
 @pytest.mark.slow
-async def test_viewer_ends_a_question_at_its_time_limit(viewer):
-    parts = await ask(viewer, line(Question("127.0.0.1", ["flows", "-f"], timeout_s=1)))
+async def test_viewer_ends_a_call_at_its_time_limit(viewer, node):
+    done = threading.Event()
+    node.answers["npc", "ListFlows"] = lambda _: done.wait(30) and npc_pb2.ListFlowsResponse()
 
-    assert parts[-1] == {"err": "no answer in 1 s\n", "status": 2}
+    error = await ask(viewer, Node.flows, limit_s=0.5)
+    done.set()
+
+    assert error.code is grpc.StatusCode.DEADLINE_EXCEEDED
 
 
 @pytest.mark.parametrize(
-    ("answers_why", "topic", "is_sent"),
-    [(True, "why-1", True), (True, "inspections", False), (False, "why-1", False)],
+    ("answers_why", "is_live", "is_asked"),
+    [(True, False, True), (True, True, False), (False, False, False)],
 )
-async def test_reader_may_send_only_questions_of_why(node, tmp_path, answers_why, topic, is_sent):
+async def test_reader_may_ask_only_why_without_live(node, tmp_path, answers_why, is_live, is_asked):
     place = Place(node, tmp_path)
-    node.answers["gossip", "Send"] = gossip_pb2.SendResponse()
 
     async with place.serving(answers_why=answers_why), place.client("bob") as bob:
-        code = await bob.gossip.Send(gossip_pb2.SendRequest(peer=N2, topic=topic)).code()
+        asked = await bob.diagnosis.Why(WhyRequest(live=is_live)).code()
+        sent = await bob.gossip.Send(gossip_pb2.SendRequest(peer=N2, topic="questions-1")).code()
 
-    assert code == (grpc.StatusCode.OK if is_sent else grpc.StatusCode.PERMISSION_DENIED)
+    assert (asked is not grpc.StatusCode.PERMISSION_DENIED) is is_asked
+    assert sent is grpc.StatusCode.PERMISSION_DENIED
 
 
 def test_status_without_any_right_shows_what_the_api_server_knows(refused):

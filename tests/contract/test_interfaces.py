@@ -19,6 +19,7 @@ SERVICE, METHOD = 6, 2
 # Each client with a certificate may make these calls from another machine (docs/adr/0023).
 READ_ONLY = """
     weave.cni.v1.Cni: GetStatus
+    weave.diagnosis.v1.Diagnosis: GetStatus GetSummary ListSummaries Verify
     weave.gossip.v1.Coordination: Get Watch
     weave.gossip.v1.Gossip: FindDeletedNodes GetStatus Receive WatchDocuments WatchPeers
     weave.gossip.v1.Secrets:

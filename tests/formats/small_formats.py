@@ -7,7 +7,6 @@ import zlib
 
 import msgspec
 
-from weave_cli.diagnosis.why import passing
 from weave_cli.launch import adoption, settings
 from weave_cli.web import problems
 from weave_cli.web.model import Problem
@@ -75,8 +74,6 @@ REST = {
     "default_subnet": "10.32.0.0/16",
 }
 MESSAGES = {
-    passing.TOPIC_QUESTIONS: passing.Question("7f", "shop/web", "n2", "53/UDP"),
-    passing.TOPIC_ANSWERS: passing.Answer("7f", 1, "STOP"),
     problems.TOPIC: problems.Published("0.2.0", (Problem("npc", "it waits"),)),
 }
 

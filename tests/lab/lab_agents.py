@@ -1,8 +1,10 @@
 """The nodes of a lab in the place of the agents that `kubectl weave` asks."""
 
+import subprocess
+import sys
 from types import SimpleNamespace
 
-from weave_cli.sources.kubectl import Done
+from weave_cli.carrier.channel import Stream
 
 _POD = {"metadata": {}, "status": {"phase": "Running", "conditions": []}}
 
@@ -16,9 +18,20 @@ class LabAgents:
         self.kubectl = SimpleNamespace(objects=lambda *_, **__: [])
         self.daemonset = {"kind": "DaemonSet", "spec": {"template": {"spec": {"containers": []}}}}
 
-    def answer(self, node, *words, stdin=""):
-        done = self._lab.node(node).exec(["weave", *words])
-        return Done(done.returncode, done.stdout, done.stderr)
+    def pod(self, node):
+        return self.pods[node]
+
+    def candidates(self):
+        """The nodes of a lab do not answer through the mesh."""
+        return []
+
+    def ask(self, node, question, limit_s=None):
+        command = [*self._lab.node(node).enter(), sys.executable, "-m", "weave_cli.answering"]
+        with (
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process,
+            Stream(process.stdout, process.stdin).node() as services,
+        ):
+            return question(services)
 
     def each(self, work, keys):
         return ((key, work(key)) for key in keys)

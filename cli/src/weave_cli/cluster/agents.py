@@ -1,24 +1,25 @@
-"""Finds the agents of a cluster, and runs `weave` in them."""
+"""Finds the agents of a cluster, and asks their nodes."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import math
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from weave_cli.cluster.viewer import NoAccess, Viewer
-from weave_cli.console.failure import Unusable
+from weave_cli.console.failure import Failure, Unusable
 from weave_cli.console.terminal import warn
 from weave_cli.console.text import printable
 from weave_cli.migration.objects import Cluster
-from weave_cli.sources.kubectl import Done, Kubectl, OnLine
+from weave_cli.sources.kubectl import Kubectl
+from weave_client import Node, ServiceError
 from weave_kubernetes.answers import Object
 
 K = TypeVar("K")
 V = TypeVar("V")
 
-_WEAVE = "from weave_cli.__main__ import main; sys.exit(main())"
 # Both reach all sockets. The second serves while the first does not run.
 _CONTAINERS = ("weave", "cni-shim")
 _ATTEMPTS = 3
@@ -36,18 +37,21 @@ class Agents:
         self.daemonset = _daemonset(kubectl, options.weave_namespace)
         self.name: str = self.daemonset["metadata"]["name"]
         self.namespace: str = self.daemonset["metadata"]["namespace"]
-        pods = kubectl.objects("pods", self.namespace, labels=selector(self.daemonset))
-        self.pods: dict[str, Object] = {
-            pod["spec"]["nodeName"]: pod
-            for pod in sorted(pods, key=is_ready)
-            if "nodeName" in pod["spec"]
-        }
+        with ThreadPoolExecutor(1) as pool:
+            listing = pool.submit(kubectl.objects, "nodes")
+            pods = kubectl.objects("pods", self.namespace, labels=selector(self.daemonset))
         try:
-            nodes = {each["metadata"]["name"]: each for each in kubectl.objects("nodes")}
+            nodes = {each["metadata"]["name"]: each for each in listing.result()}
         except Unusable as error:
             warn(f"nodes without an agent are not listed: {error}")
             nodes = {}
         self.node_objects: dict[str, Object] = nodes
+        # The pod of a deleted Node stays for a minute.
+        self.pods: dict[str, Object] = {
+            node: pod
+            for pod in sorted(pods, key=is_ready)
+            if (node := pod["spec"].get("nodeName")) and (node in nodes or not nodes)
+        }
         self._viewer = Viewer(kubectl, self._viewers, self.timeout_s)
         # The API server's refusal of exec, once it is known.
         self._refusal = ""
@@ -70,18 +74,28 @@ class Agents:
             raise Unusable("the node has no agent")
         return self.pods[node]
 
-    def weave(self, node: str, *words: str, stdin: str = "", on_line: OnLine | None = None) -> Done:
-        """Runs the command on a node, whatever its exit status. Without exec, the viewer asks."""
-        pod = self.pod(node)
+    def ask(self, node: str, question: Callable[[Node], V], limit_s: float | None = math.inf) -> V:
+        """Lets `question` call the services of a node. Without exec, the viewer carries that.
+
+        It has the time of `--timeout`, or `limit_s` if that is less. None: it has no limit.
+        """
+        try:
+            return self._ask(self.pod(node), question, limit_s and min(limit_s, self.timeout_s))
+        except NoAccess:
+            raise
+        except (Failure, ServiceError) as error:
+            raise Unusable(printable(str(error))) from error
+
+    def _ask(self, pod: Object, question: Callable[[Node], V], limit_s: float | None) -> V:
         if not self._refusal:
             try:
-                return self._exec(pod, words, stdin, on_line)
+                return self.kubectl.ask(place_of_agent(pod), question, limit_s)
             except Unusable as error:
                 if _EXEC not in str(error):
                     raise
                 self._refusal = str(error)
         try:
-            return self._viewer.weave(pod["status"].get("hostIP", ""), words, stdin, on_line)
+            return self._viewer.ask(pod["status"].get("hostIP", ""), question, limit_s)
         except NoAccess as error:
             # Without the name of the pod, the text is the same for all nodes.
             refusal = self._refusal.partition(" is forbidden: ")[2] or self._refusal
@@ -91,23 +105,6 @@ class Agents:
         pods = self.kubectl.objects("pods", self.namespace, labels=f"app={self.name}-viewer")
         alive = (pod for pod in pods if pod["spec"].get("nodeName") not in self._dead)
         return [place(pod) for pod in alive if is_ready(pod)]
-
-    def _exec(self, pod: Object, words: Sequence[str], stdin: str, on_line: OnLine | None) -> Done:
-        return self.kubectl.python(
-            place_of_agent(pod),
-            _WEAVE,
-            *words,
-            stdin=stdin,
-            timeout_s=self.timeout_s,
-            on_line=on_line,
-        )
-
-    def answer(self, node: str, *words: str, stdin: str = "") -> Done:
-        """The same, but an error without output is raised."""
-        done = self.weave(node, *words, stdin=stdin)
-        if done.status and not done.out:
-            raise Unusable(done.cause)
-        return done
 
     def candidates(self, *preferred: str) -> list[str]:
         """A few nodes to try one after the other: these, and then ready ones."""
@@ -175,6 +172,12 @@ def place_of_agent(pod: Object) -> list[str]:
 def is_ready(pod: Object) -> bool:
     """Whether it is Ready, and not being deleted."""
     return _readiness(pod) == "True" and "deletionTimestamp" not in pod["metadata"]
+
+
+def runs(pod: Object) -> bool:
+    """Whether all its containers run, ready or not."""
+    states = pod["status"].get("containerStatuses", ())
+    return bool(states) and all("running" in each["state"] for each in states)
 
 
 def _readiness(item: Object) -> str:

@@ -8,6 +8,7 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
 from weave_cli.cluster import egress, probe, runtime, verdicts
 from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, place_of_agent
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
@@ -15,7 +16,10 @@ from weave_cli.cluster.status import NO_ANSWER, summaries
 from weave_cli.cluster.verdicts import Result, Verdict, judge
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
+from weave_cli.diagnosis.why import group
+from weave_cli.diagnosis.why.printing import is_fault
 from weave_cli.migration.objects import Cluster, full_name, variables
+from weave_cli.sources import diagnosis
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 
@@ -270,20 +274,16 @@ class _Run:
         self._rig.deny()
         results = self._try([each._replace(kind="blocked", port=probe.DENIED) for each in pairs])
         if leak := next((each for each, fault in results if fault), None):
-            words = "policy", "explain", full_name(leak.source), leak.address, str(leak.port)
-            for line in self._agents.weave(leak.target, *words).out.splitlines():
-                if "ingress allowed by" in line and self._rig.name not in line:
-                    raise Unusable(f"{line.strip()}: choose another namespace with -n")
+            asked = full_name(leak.source), leak.address, leak.port
+            for each in self._agents.ask(leak.target, lambda node: node.explain(*asked)).decisions:
+                if "ingress allowed by" in each.reason and self._rig.name not in each.reason:
+                    raise Unusable(f"{each.reason}: choose another namespace with -n")
         # Silence proves nothing unless the allowed port still answers.
         results += self._try(pairs)
         return self._judge("connections that a NetworkPolicy allows or denies", results, gaps)
 
     def _why_no_multicast(self, node: str) -> str:
-        done = self._agents.answer(node, "status", "multicast", "--output=json")
-        try:
-            return str(json.loads(done.out)["multicast"]["off"])
-        except (ValueError, KeyError, TypeError) as error:
-            raise Unusable(done.cause) from error
+        return self._agents.ask(node, lambda each: group.read(each)[0].off)
 
     def _without(self, switch: str) -> dict[str, str]:
         """The nodes whose agents do not turn a feature on, each with that reason."""
@@ -366,8 +366,9 @@ class _Run:
         port = f"{each.port}/{'UDP' if each.kind in ('dns', 'udp') else 'TCP'}"
         node = _node(each.source)
         source = node if each.source is self._agent(each.source) else full_name(each.source)
-        done = self._agents.answer(node, "why", source, address, port)
-        return done.out.rpartition("\n\n")[2] if done.status else "it finds no cause"
+        request = WhyRequest(source=source, destination=address, port=port)
+        answer = self._agents.ask(node, lambda each: diagnosis.why(each, request))
+        return "\n".join(answer.conclusion) if is_fault(answer) else "it finds no cause"
 
 
 def _neighbours(items: list[Object]) -> Iterator[tuple[Object, Object]]:

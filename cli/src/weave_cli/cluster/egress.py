@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from weave_cli.diagnosis.egress import FAILED, OWN, REACHED, Entry, by_title, few, holders
+from weave_cli.diagnosis.egress import FAILED, REACHED, Entry, by_title, few, holders
 from weave_cli.migration.objects import variables
+from weave_cli.sources.answers import OWN
 from weave_kubernetes.answers import Object
 
 _LACKS = "where the pods leave with the address of the node: an agent is not updated yet"

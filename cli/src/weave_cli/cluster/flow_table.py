@@ -3,23 +3,18 @@
 from __future__ import annotations
 
 import argparse
-import json
 import math
 import time
 from collections.abc import Sequence
 
-import msgspec
-
 from weave_cli.cluster.agents import Agents
 from weave_cli.cluster.record import read_services
 from weave_cli.console import text
-from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
 from weave_cli.policies import blocked_flows, flows
 from weave_cli.policies.blocked_flows import Judged
 from weave_cli.policies.record.blame import not_translated, service_names
 from weave_cli.policies.record.offers import Offers
-from weave_client import Flow
 
 # The Services are listed again after this time, because new ones come.
 _SERVICES_S = 60
@@ -37,20 +32,15 @@ class FlowTable:
         self._services: dict[str, str] = {}
         self._listed_s = -math.inf
 
-    def add(self, node: str, out: str) -> None:
-        """Takes a node's lines of JSON. Raises Unusable."""
-        try:
-            for line in out.splitlines():
-                fields = {"node": node} | json.loads(line)
-                judged = self._judged(
-                    msgspec.json.decode(line, type=Flow), fields.get("excuse", "")
-                )
-                if self._is_text:
-                    self._waiting.append((node, judged))
-                else:
-                    say(json.dumps(fields | ({"excuse": judged.excuse} if judged.excuse else {})))
-        except (ValueError, TypeError, msgspec.DecodeError) as error:
-            raise Unusable(f"this command cannot read its connections: {error!r}") from error
+    def add(self, node: str, listed: flows.Listed) -> None:
+        """Takes the connections of a node."""
+        for judged in map(self._judged, listed.flows):
+            if self._is_text:
+                self._waiting.append((node, judged))
+            else:
+                say(flows.as_json(judged, node=node))
+        if listed.left_out:
+            warn(f"{node}: {listed.left_out} more connections are not listed")
         if self._options.follow:
             self.flush()
 
@@ -67,11 +57,11 @@ class FlowTable:
         if not self._options.follow:
             flows.explain_bytes(each.flow for _, each in waiting)
 
-    def _judged(self, flow: Flow, excuse: str) -> Judged:
+    def _judged(self, judged: Judged) -> Judged:
         """A node may not know that a blocked connection went to a Service."""
-        target = flow.destination
-        if excuse or flow.state != blocked_flows.BLOCKED or target.name:
-            return Judged(flow, excuse)
+        flow, target = judged.flow, judged.flow.destination
+        if judged.excuse or flow.state != blocked_flows.BLOCKED or target.name:
+            return judged
         if time.monotonic() > self._listed_s + _SERVICES_S:
             facts = read_services(self._agents, is_needed=self._listed_s == -math.inf)
             self._services, self._listed_s = service_names(facts), time.monotonic()

@@ -14,7 +14,7 @@ from weave_cli.cluster.policy_writing import add_policy_writing
 from weave_cli.cluster.switch import add_switch
 from weave_cli.console.strict_parser import StrictParser
 from weave_cli.migration.parser import add_migration
-from weave_cli.policies import breaking
+from weave_cli.policies import breaking, policy
 from weave_cli.policies.flows import FORMATS
 from weave_cli.policies.record.listing import duration
 from weave_model.version import VERSION
@@ -118,7 +118,7 @@ def _add_policy(verbs: Any) -> None:
     add = _verb(verbs, "staged", questions.staged, text)
     add("-o", "--output", choices=FORMATS, default="text")
     text = "check that each kernel has all policy rules, and repair it"
-    _verb(verbs, "verify", lambda agents, _: questions.on_all(agents, "policy", "verify"), text)
+    _verb(verbs, "verify", lambda agents, _: questions.on_all(agents, policy.verify), text)
     add_policy_writing(partial(_verb, verbs))
     add = _verb(verbs, "dry-run", record.dry_run, "show what policies would change")
     add("files", nargs="*", metavar="FILE", help="YAML or JSON, a folder, or - for standard input")

@@ -7,23 +7,22 @@ import contextlib
 import datetime as dt
 import json
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-import msgspec
-
+from weave.npc.v1 import npc_pb2
 from weave_cli.cluster.agents import Agents
-from weave_cli.cluster.asking import ask_all, told, with_places
+from weave_cli.cluster.asking import ask_all, told
 from weave_cli.cluster.names import own_namespace
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
 from weave_cli.policies import breaking, policy_files
-from weave_cli.policies.dry_run import Answer
+from weave_cli.policies import dry_run as node_dry_run
+from weave_cli.policies.flows import npc_needed
 from weave_cli.policies.record import listing, words
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import OUTSIDE, POD, Joined, join
-from weave_client import Record
-
-T = TypeVar("T")
+from weave_client import Node, Record
+from weave_client import read_record as record_of
 
 
 class Tried(NamedTuple):
@@ -34,6 +33,7 @@ class Tried(NamedTuple):
     paragraphs: list[str]
     joined: Joined
     records: Sequence[Record] = ()
+    changes: Sequence[npc_pb2.DryRunResponse.Change] = ()
 
 
 def flows(agents: Agents, options: argparse.Namespace) -> int:
@@ -70,15 +70,12 @@ def dry_run(agents: Agents, options: argparse.Namespace) -> int:
     if not documents:
         raise Unusable("name a file or folder with policies, or - for standard input")
     namespace = options.namespace or own_namespace(agents)
-    added = [f"--namespace={namespace}", f"--limit={options.limit}", *["--delete"] * options.delete]
-    tried = try_on_all(agents, documents, added)
+    tried = try_on_all(agents, documents, namespace, options.limit, delete=options.delete)
     if options.recorded:
         silent = set(agents.nodes) - {each.node for each in tried.records}
         missing = {node: tried.missing.get(node, "it sent no record") for node in sorted(silent)}
-        text = "\n".join(tried.paragraphs)
-        return breaking.show(
-            text, documents, tried.records, options.limit, missing, _node_created_at(agents)
-        )
+        created_at = _node_created_at(agents)
+        return breaking.show(tried.changes, tried.records, options.limit, missing, created_at)
     for paragraph in tried.paragraphs:
         say(f"{paragraph}\n")
     if tried.paragraphs:
@@ -90,10 +87,13 @@ def ask_record(
     agents: Agents, namespace: str, since: dt.timedelta
 ) -> tuple[Joined, Mapping[str, str]]:
     """That of a namespace, or of all. Also the cause for each node without an answer."""
-    records: list[Record] = []
-    asked = ["flows", f"--output={listing.RAW}", f"--namespace={namespace}"]
-    asked.append(f"--since={since.days}d{since.seconds}s")
-    _, missing = ask_all(agents, asked, lambda _, out: records.append(_decoded(out, Record)))
+
+    def question(node: Node) -> Record:
+        with npc_needed(node):
+            return node.record(since, namespace, explain=True)
+
+    missing: dict[str, str] = {}
+    records = [record for _, record in ask_all(agents, question, missing)]
     joined = join(records, namespace, missing, _node_created_at(agents))
     if not records:
         raise Unusable("; ".join(joined.remarks))
@@ -112,30 +112,35 @@ def read_record(
 
 
 def try_on_all(
-    agents: Agents, documents: Sequence[policy_files.Document], added: list[str]
+    agents: Agents,
+    documents: Sequence[policy_files.Document],
+    namespace: str,
+    limit: int = 0,
+    *,
+    delete: bool = False,
 ) -> Tried:
-    """`added` are options of `weave policy dry-run`."""
-    paragraphs: dict[str, None] = {}
+    """`namespace` is that of policies without one."""
+    request = npc_pb2.DryRunRequest(
+        documents=documents, namespace=namespace, delete=delete, limit=limit
+    )
+
+    def question(node: Node) -> tuple[npc_pb2.DryRunResponse, Record, bool]:
+        answer = node_dry_run.ask(node, request)
+        record = record_of(answer.record)
+        return answer, record, node_dry_run.has_changes(answer, record)
+
+    status, missing, paragraphs = 0, dict[str, str](), dict[str, None]()
     records: list[Record] = []
-
-    def take(_: str, out: str) -> None:
-        answer = _decoded(out, Answer)
-        paragraphs.update(dict.fromkeys(with_places(answer.text, documents).strip().split("\n\n")))
-        records.append(answer.record)
-
-    asked = ["policy", "dry-run", "-", *added, f"--output={listing.RAW}"]
-    status, missing = ask_all(agents, asked, take, documents)
+    changes: dict[bytes, npc_pb2.DryRunResponse.Change] = {}
+    for _, (answer, record, has_changes) in ask_all(agents, question, missing):
+        status |= has_changes
+        paragraphs |= dict.fromkeys(node_dry_run.paragraphs(answer))
+        changes |= {each.SerializeToString(): each for each in answer.changes}
+        records.append(record)
     joined = join(records, node_created_at=_node_created_at(agents))
-    return Tried(status, missing, list(paragraphs), joined, records)
+    return Tried(status, missing, list(paragraphs), joined, records, list(changes.values()))
 
 
 def _node_created_at(agents: Agents) -> dict[str, dt.datetime]:
     times = {n: e["metadata"].get("creationTimestamp") for n, e in agents.node_objects.items()}
     return {node: dt.datetime.fromisoformat(text) for node, text in times.items() if text}
-
-
-def _decoded(out: str, kind: type[T]) -> T:
-    try:
-        return msgspec.json.decode(out, type=kind)
-    except msgspec.DecodeError as error:
-        raise Unusable(f"this command cannot read its record: {error!r}") from error

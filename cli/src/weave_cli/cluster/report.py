@@ -12,15 +12,20 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
+from weave.diagnosis.v1.diagnosis_pb2 import VerifyRequest
 from weave_cli.cluster import redaction
 from weave_cli.cluster.agents import Agents, place
 from weave_cli.cluster.status import summaries, table
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
+from weave_cli.diagnosis.status.formats import as_json
+from weave_cli.diagnosis.status.status_parts import show_part
+from weave_cli.diagnosis.verify.printing import printed
+from weave_cli.sources import diagnosis
+from weave_client import Node
 from weave_kubernetes.answers import Object
 from weave_model.version import VERSION
 
-_COMMANDS = {"report.json": "report", "status.txt": "status", "verify.txt": "verify"}
 _KINDS = (
     "nodes",
     "networkpolicies.networking.k8s.io",
@@ -93,9 +98,6 @@ def _of_cluster(agents: Agents) -> Iterator[Part]:
 
 
 def _of_nodes(agents: Agents, pods: list[Object]) -> Iterator[Part]:
-    def ask(node: str, verb: str) -> str:
-        return agents.answer(node, verb).out
-
     def log(pod: Object, *options: str) -> str:
         # Fails at once for a dead node.
         agents.pod(pod["spec"]["nodeName"])
@@ -103,8 +105,8 @@ def _of_nodes(agents: Agents, pods: list[Object]) -> Iterator[Part]:
         return agents.kubectl.run(*words, timeout_s=agents.timeout_s)
 
     for node in agents.nodes:
-        for name, verb in _COMMANDS.items():
-            yield f"{node}/{name}", partial(ask, node, verb)
+        for name, question in _QUESTIONS.items():
+            yield f"{node}/{name}", partial(agents.ask, node, question)
     for pod in pods:
         node, status = pod["spec"].get("nodeName"), pod["status"]
         for each in (
@@ -116,6 +118,19 @@ def _of_nodes(agents: Agents, pods: list[Object]) -> Iterator[Part]:
                 yield f"{node}/{each['name']}.log", read
                 if each["restartCount"]:
                     yield f"{node}/{each['name']}.previous.log", partial(read, "--previous")
+
+
+def _verify(node: Node) -> str:
+    with diagnosis.errors():
+        answer = node.diagnosis.Verify(VerifyRequest(), timeout=diagnosis.TIMEOUT_S)
+    return f"{printed(answer)[0]}\n"
+
+
+_QUESTIONS: dict[str, Callable[[Node], str]] = {
+    "report.json": lambda node: f"{as_json(diagnosis.answers(node))}\n",
+    "status.txt": lambda node: f"{show_part(node, diagnosis.answers(node), '')[0]}\n",
+    "verify.txt": _verify,
+}
 
 
 def _json(items: list[Object]) -> str:

@@ -1,31 +1,40 @@
-"""`kubectl weave status`: one line for each node, from `weave report`, which all releases have."""
+"""`kubectl weave status`: one line for each node, and its problems."""
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
+from weave.diagnosis.v1 import diagnosis_pb2
 from weave_cli.cluster import api_status
 from weave_cli.cluster import egress as egress_faults
-from weave_cli.cluster.agents import Agents, is_ready, obstacle
+from weave_cli.cluster.agents import Agents, is_ready, obstacle, runs
 from weave_cli.cluster.kubelets import Kubelets
 from weave_cli.cluster.questions import on_all
 from weave_cli.cluster.viewer import NoAccess
 from weave_cli.console import text
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
-from weave_cli.diagnosis import egress
-from weave_cli.diagnosis.problem_list import read_entry
+from weave_cli.diagnosis import egress as node_egress
+from weave_cli.diagnosis.problem_list import as_entry
+from weave_cli.diagnosis.status.status_parts import services_of, show_part
+from weave_cli.sources import diagnosis
+from weave_client import Node
 from weave_kubernetes.answers import Object
+from weave_model.problem import Severity
+from weave_runtime.problems.problem_list import read_problem
 
 _COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")
 NO_ANSWER = "no answer"
 _API_SERVER = "API server"
+# The API server may not reach the kubelet of the node that asks the others.
+_MESH_S = 10
 _LIVE_VALUES = {"router": "the value egress", "npc": "the values nameServers and staging"}
 
 
@@ -47,7 +56,7 @@ class Summary:
     # Who has told it: the agent, or only the API server.
     source: str = "agent"
     # As in the report. None: the router has not answered.
-    egress: Sequence[Object] | None = None
+    egress: list[node_egress.Entry] | None = None
     # The interfaces of pods. None: the router has not answered.
     attachments: int | None = None
     # For each service, the resource version of the ConfigMap with the chart values in force.
@@ -64,17 +73,18 @@ def status(agents: Agents, options: argparse.Namespace) -> int:
     if options.part:
         if options.output == "json":
             raise Unusable("-o json is for the summary and for egress: leave the part out")
-        return on_all(agents, "status", options.part)
+        part, services = options.part, services_of(options.part)
+        return on_all(agents, lambda n: show_part(n, diagnosis.answers(n, *services), part))
     found = summaries(agents, asks_api_server=True)
     if options.output == "json":
-        say(json.dumps({node: asdict(each) for node, each in found.items()}, indent=2))
+        say(json.dumps(msgspec.to_builtins(found), indent=2))
     else:
         say(table(found))
         if unused := {
             n for n, each in found.items() if each.attachments == 0 and not each.problems
         }:
             warn(
-                f"No pod of {egress.few(unused)} uses weave-net now."
+                f"No pod of {node_egress.few(unused)} uses weave-net now."
                 " `kubectl weave check` tests whether one can start there."
             )
     if all(each.state == NO_ANSWER for each in found.values()):
@@ -84,13 +94,9 @@ def status(agents: Agents, options: argparse.Namespace) -> int:
     return 2 if _is_from_api_server(found) else 0
 
 
-def egress_entries(found: Mapping[str, Summary]) -> dict[str, list[egress.Entry]]:
-    """Those of each node whose router has answered. Raises Unusable."""
-    told = {node: each.egress for node, each in found.items() if each.egress is not None}
-    try:
-        return msgspec.convert(told, dict[str, list[egress.Entry]])
-    except msgspec.ValidationError as error:
-        raise Unusable(f"this command cannot read the egress of a node: {error}") from error
+def egress_entries(found: Mapping[str, Summary]) -> dict[str, list[node_egress.Entry]]:
+    """Those of each node whose router has answered."""
+    return {node: each.egress for node, each in found.items() if each.egress is not None}
 
 
 def _egress(agents: Agents, output: str) -> int:
@@ -101,10 +107,10 @@ def _egress(agents: Agents, output: str) -> int:
     if output == "json":
         say(json.dumps({"nodes": msgspec.to_builtins(nodes), "problems": faults}, indent=2))
     elif nodes:
-        parts = egress.render(nodes), "\n".join(map(text.printable, faults))
+        parts = node_egress.render(nodes), "\n".join(map(text.printable, faults))
         say("\n\n".join(filter(None, parts)) or "No pod has an egress address.")
     if silent := found.keys() - nodes.keys():
-        warn(f"no answer from the router of {egress.few(silent)}: see `kubectl weave status`")
+        warn(f"no answer from the router of {node_egress.few(silent)}: see `kubectl weave status`")
     return 1 if faults else 2 if silent else 0
 
 
@@ -129,21 +135,45 @@ def table(found: dict[str, Summary]) -> str:
 
 def summaries(agents: Agents, *, asks_api_server: bool = False) -> dict[str, Summary]:
     """Asks all nodes. `asks_api_server`: if this user can ask no agent."""
+    with ThreadPoolExecutor(1) as pool:
+        reading = pool.submit(Kubelets, agents)
+        known = _through_the_mesh(agents)
 
-    def ask(node: str) -> Summary:
-        try:
-            return _summary(json.loads(agents.answer(node, "report").out), agents.pods[node])
-        except (ValueError, KeyError, TypeError) as error:
-            raise Unusable(f"this command cannot read its report: {error!r}") from error
+        def ask(node: str) -> Summary:
+            pod = agents.pod(node)
+            return _summary(known.get(node) or agents.ask(node, _own_summary), pod)
 
-    told = dict(agents.each(ask, agents.nodes))
-    refusal = next((each for each in told.values() if isinstance(each, NoAccess)), None)
+        found = dict(agents.each(ask, agents.nodes))
+    refusal = next((each for each in found.values() if isinstance(each, NoAccess)), None)
     if refusal and asks_api_server:
         warn(f"Only the API server answers, which knows no peers or paths: {refusal}")
-        told |= {node: _of_api_server(agents, node) for node in told if node in agents.alive}
-    kubelets = Kubelets(agents)
-    completed = agents.each(lambda node: _with_kubelet(kubelets, node, _or_error(told[node])), told)
-    return with_lags({node: _or_error(found) for node, found in completed})
+        found |= {node: _of_api_server(agents, node) for node in found if node in agents.alive}
+    kubelets = reading.result()
+    completed = agents.each(lambda n: _with_kubelet(kubelets, n, _or_error(found[n])), found)
+    return with_lags({node: _or_error(each) for node, each in completed})
+
+
+def _through_the_mesh(agents: Agents) -> dict[str, diagnosis_pb2.Summary]:
+    """One node asks the others. Each of the rest, such as one that is cut off, needs a kubectl."""
+    known: dict[str, diagnosis_pb2.Summary] = {}
+    request = diagnosis_pb2.ListSummariesRequest(nodes=agents.nodes)
+
+    def question(node: Node) -> None:
+        with diagnosis.errors():
+            for each in node.diagnosis.ListSummaries(request, timeout=diagnosis.TIMEOUT_S):
+                known[each.node] = each.summary
+
+    # A node that fails here says why when it is asked for itself.
+    for node in agents.candidates()[: len(agents.nodes) > 1]:
+        with contextlib.suppress(Unusable):
+            agents.ask(node, question, limit_s=_MESH_S)
+    return known
+
+
+def _own_summary(node: Node) -> diagnosis_pb2.Summary:
+    with diagnosis.errors():
+        request = diagnosis_pb2.GetSummaryRequest()
+        return node.diagnosis.GetSummary(request, timeout=diagnosis.TIMEOUT_S).summary
 
 
 def with_lags(found: Mapping[str, Summary]) -> dict[str, Summary]:
@@ -189,51 +219,27 @@ def _is_from_api_server(found: dict[str, Summary]) -> bool:
     return any(each.source == _API_SERVER for each in found.values())
 
 
-def _summary(report: Object, pod: Object) -> Summary:
-    router = report["Router"]
-    peers = [each for each in router.get("Peers", ()) if each["Name"] != router["Name"]]
-    paths = router.get("Paths", ())
-    families = [report[each] for each in ("IPAM", "IPAM6") if each in report]
-    conflicts = [line for each in families for line in each["Conflicts"]]
-    if "ProblemList" in report:
-        problems = [text.printable(str(read_entry(each))) for each in report["ProblemList"]]
-    else:
-        problems = [*dict.fromkeys(filter(None, _former_problems(report))), *conflicts]
-    works = report["Ready"] and is_ready(pod)
-    if not works:
+def _summary(told: diagnosis_pb2.Summary, pod: Object) -> Summary:
+    listed = list(map(read_problem, told.problems))
+    problems = [text.printable(str(each)) for each in listed]
+    works, has_router = told.ready and is_ready(pod), told.HasField("attachments")
+    # An error or a wait in the list is the cause of a container that runs and is not ready.
+    is_explained = runs(pod) and any(each.severity is not Severity.WARNING for each in listed)
+    if not works and not is_explained:
         problems.append(f"its agent is not ready ({obstacle(pod)})")
     return Summary(
         problems,
         "ready" if works else "not ready",
-        report["Version"],
-        sum(each["Reachable"] for each in peers),
-        len(peers),
-        dict(Counter(p["Kind"] if p["State"] == "established" else p["State"] for p in paths)),
-        sum(each["Encrypted"] for each in paths),
-        sum(each["Trusted"] for each in paths),
-        [each["Range"] for each in families],
-        conflicts,
-        egress=report.get("Egress", []) if "DataPath" in router else None,
-        attachments=router.get("DataPath", {}).get("Attachments"),
-        settings_versions=report.get("SettingsVersions", {}),
-        problem_list=report.get("ProblemList", ()),
+        told.version,
+        told.reachable_peers,
+        told.peers,
+        dict(sorted(told.paths.items(), key=lambda each: (-each[1], each[0]))),
+        told.encrypted_paths,
+        told.trusted_paths,
+        list(told.ranges),
+        list(told.conflicts),
+        egress=node_egress.read_entries(told.egress, told.holders) if has_router else None,
+        attachments=told.attachments if has_router else None,
+        settings_versions=dict(sorted(told.settings_versions.items())),
+        problem_list=list(map(as_entry, listed)),
     )
-
-
-def _former_problems(report: Object) -> Iterator[str]:
-    """Those of an agent up to 0.3.0, which has no list."""
-    router, cni, npc = (report.get(each, {}) for each in ("Router", "CNI", "NPC"))
-    yield router.get("SharedAddress", "")
-    yield from report["Problems"].values()
-    yield from report.get("Failures", ())
-    yield from (each["Text"] for each in router.get("DataPath", {}).get("Problems", ()))
-    yield from (*cni.get("Reasons", ()), cni.get("Shortage"), npc.get("Reason"))
-    yield from (f"{each['Policy']}: {'; '.join(each['Texts'])}" for each in npc.get("Problems", ()))
-    names = {each["Name"]: each["NickName"] for each in router.get("Peers", ())}
-    away = [each["Name"] for each in router.get("Peers", ()) if not each["Reachable"]]
-    if away:
-        yield f"the mesh does not reach {', '.join(names[each] or each for each in away)}"
-    for path in router.get("Paths", ()):
-        if path["Peer"] not in away and (path["LastError"] or path["State"] == "failed"):
-            name = names.get(path["Peer"], path["Peer"])
-            yield f"path to {name}: {path['LastError'] or 'failed'}"

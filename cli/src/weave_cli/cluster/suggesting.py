@@ -59,7 +59,7 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     made = suggest(excused(joined, facts), facts, wishes, own, others)
     after = file.changed(made) if file else b""
     tried = _check(agents, made, default)
-    if not file and PLAIN in unread and any(": changed" in each for each in tried.paragraphs):
+    if not file and PLAIN in unread and any(e.kind == e.KIND_CHANGED for e in tried.changes):
         raise Unusable(f"the result would replace policies; use --update: {'; '.join(remarks)}")
     links = without_named(tried.joined.links, joined.links)
     tried = tried._replace(joined=replace(tried.joined, links=links))
@@ -131,7 +131,7 @@ def _wishes(
 
 def _check(agents: Agents, made: Suggestion, namespace: str) -> Tried:
     documents = policy_files.of_text("\n".join(json.dumps(each.result()) for each in made.drafts))
-    return try_on_all(agents, documents, [f"--namespace={namespace}"])
+    return try_on_all(agents, documents, namespace)
 
 
 def _verdict(tried: Tried, *, is_fine: bool, is_whole: bool) -> Iterator[str]:

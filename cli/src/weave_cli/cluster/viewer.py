@@ -8,14 +8,15 @@ import socket
 import threading
 from collections.abc import Callable, Sequence
 
-import msgspec
-
+from weave_cli.carrier.channel import Broken, Stream
 from weave_cli.console.failure import Unusable
-from weave_cli.sources.kubectl import Done, Kubectl, OnLine
-from weave_cli.viewer.messages import MAX_QUESTION_BYTES, PORT, Part, Question, line
+from weave_cli.sources.kubectl import Kubectl
+from weave_cli.viewer import PORT
+from weave_client import Node
 
 _FORWARDING = re.compile(r"Forwarding from 127\.0\.0\.1:(\d+)")
-# The viewer keeps the time limit itself. This is for a viewer that hangs.
+# The viewer keeps the time limit itself, because kubectl ends all its connections if one is cut.
+# This is for a viewer that hangs.
 _MARGIN_S = 10
 
 
@@ -38,19 +39,20 @@ class Viewer:
         self._turn = threading.Lock()
         self._port: int | str | None = None
 
-    def weave(self, host: str, words: Sequence[str], stdin: str, on_line: OnLine | None) -> Done:
-        """Runs the command for the node with this address. Raises Unusable."""
-        question = line(Question(host, list(words), stdin, 0 if on_line else self._timeout_s))
-        if len(question) > MAX_QUESTION_BYTES:
-            raise Unusable(f"the viewer takes at most {MAX_QUESTION_BYTES >> 20} MiB of input")
+    def ask[V](self, host: str, question: Callable[[Node], V], limit_s: float | None) -> V:
+        """Asks the node with this address. Raises Unusable, and what `question` raises."""
         address = "127.0.0.1", self._local_port()
-        limit_s = None if on_line else self._timeout_s + _MARGIN_S
         try:
-            with socket.create_connection(address, limit_s) as connection:
-                connection.sendall(question)
-                return _read(connection, on_line)
-        except (OSError, msgspec.DecodeError) as error:
-            raise Unusable(f"the viewer does not answer: {error}") from error
+            with (
+                socket.create_connection(address, limit_s and limit_s + _MARGIN_S) as connection,
+                connection.makefile("rb") as reader,
+                Stream(reader, connection.makefile("wb"), host, limit_s).node() as node,
+            ):
+                return question(node)
+        except (Broken, ConnectionRefusedError) as error:
+            raise Unusable(
+                f"the viewer does not answer, or is older than this command: {error}"
+            ) from error
 
     def _local_port(self) -> int:
         with self._turn:
@@ -90,17 +92,3 @@ class Viewer:
             return outcome.get(timeout=self._timeout_s)
         except queue.Empty:
             return f"kubectl port-forward: no answer in {self._timeout_s} s"
-
-
-def _read(connection: socket.socket, on_line: OnLine | None) -> Done:
-    out: list[str] = []
-    err: list[str] = []
-    with connection.makefile("rb") as lines:
-        for data in lines:
-            part = msgspec.json.decode(data, type=Part)
-            err.append(part.err)
-            for text in part.out.splitlines(keepends=True):
-                (on_line or out.append)(text)
-            if part.status is not None:
-                return Done(part.status, "".join(out), "".join(err))
-    raise Unusable("the connection to the viewer has ended")

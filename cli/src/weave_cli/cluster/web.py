@@ -9,7 +9,7 @@ import threading
 
 import msgspec
 
-from weave_cli.cluster.agents import Agents, is_ready, place
+from weave_cli.cluster.agents import Agents, is_ready, place, place_of_agent
 from weave_cli.cluster.facts import read_facts
 from weave_cli.cluster.record import read_record
 from weave_cli.cluster.web_proxy import Proxy
@@ -111,7 +111,9 @@ def _running(agents: Agents) -> tuple[Object, re.Match[str]] | None:
 def _started(agents: Agents) -> tuple[Object, re.Match[str]]:
     def serve(node: str, lines: queue.Queue[str]) -> None:
         try:
-            lines.put(agents.weave(node, "web", "--port=0", on_line=lines.put).cause)
+            program = "from weave_cli.__main__ import main; sys.exit(main())", "web", "--port=0"
+            where = place_of_agent(agents.pod(node))
+            lines.put(agents.kubectl.python(where, *program, timeout_s=0, on_line=lines.put).cause)
         except Unusable as error:
             lines.put(str(error))
         if node in serving:

@@ -9,10 +9,10 @@ import msgspec
 
 from weave.router.v1 import router_pb2
 from weave_cli.console.text import printable
-from weave_cli.sources.answers import Answers, paths_of
+from weave_cli.sources.answers import Answers, holders_of
 
-# The states of a holder: it is the node that tells, or has that state of the path to it.
-OWN, REACHED, FAILED = "own", "established", "failed"
+# The states of the path to a holder that is not the node itself.
+REACHED, FAILED = "established", "failed"
 _NAMED = 10
 
 
@@ -59,12 +59,14 @@ def status(answers: Answers) -> str:
 
 def entries(answers: Answers) -> list[Entry]:
     """Those of the router."""
-    states = {path.peer: path.state for path in paths_of(answers)}
+    return read_entries(answers.router.egress if answers.router else (), holders_of(answers))
+
+
+def read_entries(told: Iterable[router_pb2.EgressEntry], states: Mapping[str, str]) -> list[Entry]:
+    """`states` has the state of the path to each holder."""
 
     def holder(peer: router_pb2.EgressPeer) -> Holder:
-        # The router has a path to each peer but itself.
-        is_own = peer.name == answers.gossip.name if answers.gossip else peer.name not in states
-        return Holder(name_of(peer), OWN if is_own else states.get(peer.name, "unknown"))
+        return Holder(name_of(peer), states.get(peer.name, "unknown"))
 
     return [
         Entry(
@@ -79,7 +81,7 @@ def entries(answers: Answers) -> list[Entry]:
             ],
             sorted(pod.name for pod in each.pods),
         )
-        for each in (answers.router.egress if answers.router else ())
+        for each in told
     ]
 
 

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-import json
-import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from weave.npc.v1 import npc_pb2
@@ -17,15 +14,10 @@ from weave_cli.policies.record.joining import ALL, join
 from weave_client import Record
 
 HELP = "list only recorded calls that would break. Exit status 0: none, 1: some, 2: cannot tell"
-# A line of a dry run. Only its text names the policies that npc has found in the documents.
-_POLICY = re.compile(
-    r"^\w*NetworkPolicy (?:(\S+)/)?(\S+): (?:new|changed|unchanged|deleted)$", re.MULTILINE
-)
 
 
 def show(
-    text: str,
-    documents: Sequence[npc_pb2.DryRunRequest.Document],
+    changes: Iterable[npc_pb2.DryRunResponse.Change],
     records: Sequence[Record],
     limit: int,
     missing: Mapping[str, str] | None = None,
@@ -33,7 +25,7 @@ def show(
 ) -> int:
     """Prints the calls that would break, and returns the exit status.
 
-    `text` is the output of the dry run, and `documents` are the policies that it has tried.
+    `changes` are the policies that the dry run has tried.
     `records` has the recorded calls of each node, as the new policies judge them.
     `limit` bounds the number of calls in the list.
     `missing` gives the cause for each node that has sent no record.
@@ -47,10 +39,7 @@ def show(
         say(line)
     notes = [*listing.outcomes(replace(joined, links=unjudged), limit)]
     notes += (f"note: {each}" for each in joined.remarks)
-    subjects = _subjects(documents)
-    concerned = {
-        namespace or subjects.get(name) or ALL for namespace, name in _POLICY.findall(text)
-    }
+    concerned = {each.namespace or ALL for each in changes}
     doubts = [f"no record came from {words.few(list(missing))}"] if missing else []
     if off := {e for r in records if ALL not in r.namespaces for e in concerned - {*r.namespaces}}:
         where = "some namespaces" if ALL in off else words.few(sorted(off))
@@ -67,22 +56,6 @@ def show(
     for line in notes:
         warn(printable(line))
     return 1 if broken else 2 if doubts else 0
-
-
-def _subjects(documents: Sequence[npc_pb2.DryRunRequest.Document]) -> dict[str, str]:
-    """For each ClusterNetworkPolicy, the namespace that its subject names."""
-    # Most commands of a node do without this package.
-    from weave_cli.policies.suggest.policies import CLUSTER, Policy
-
-    found = {}
-    for whole in (json.loads(each.object) for each in documents):
-        if not isinstance(whole, dict):
-            continue
-        for raw in whole.get("items") or [whole]:
-            with suppress(ValueError):
-                if raw.get("kind") == CLUSTER:
-                    found[raw["metadata"]["name"]] = Policy(raw).namespace
-    return found
 
 
 def _is_idle(record: Record) -> bool:

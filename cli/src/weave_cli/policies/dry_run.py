@@ -21,13 +21,6 @@ _TIMEOUT_S = 55.0
 _ABOUT_THE_FILE = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
 
 
-class Answer(msgspec.Struct):
-    """What `kubectl weave` gets from each node, so that it can join the records."""
-
-    text: str
-    record: Record
-
-
 def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """The differences in words, and the exit status: 1 if there are some."""
     # Importing PyYAML takes as long as the rest of the command.
@@ -44,20 +37,36 @@ def dry_run(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     request = npc_pb2.DryRunRequest(
         documents=documents, namespace=namespace, delete=delete, limit=limit
     )
-    with _errors():
-        answer = node.npc.DryRun(request, timeout=_TIMEOUT_S)
+    answer = ask(node, request)
     record = read_record(answer.record)
     if arguments.recorded:
-        return "", breaking.show("\n".join(answer.policies), documents, [record], limit)
-    joined = join([record])
-    has_changes = bool(answer.differences or answer.connections or listing.turned(joined))
-    if answer.is_incomplete and not has_changes:
-        raise Unusable("there was too much to compare: give fewer policies at once")
-    text = "\n".join(_lines(answer))
+        return "", breaking.show(answer.changes, [record], limit)
+    status, text = int(has_changes(answer, record)), "\n\n".join(paragraphs(answer))
     if arguments.output == listing.RAW:
-        return msgspec.json.encode(Answer(text, record)).decode(), int(has_changes)
-    past = listing.consequences(joined, limit) if answer.HasField("record") else ()
-    return "\n\n".join(filter(None, [text, "\n".join(past)])), int(has_changes)
+        return msgspec.json.encode({"text": text, "record": record}).decode(), status
+    past = listing.consequences(join([record]), limit) if answer.HasField("record") else ()
+    return "\n\n".join(filter(None, [text, "\n".join(past)])), status
+
+
+def ask(node: Node, request: npc_pb2.DryRunRequest) -> npc_pb2.DryRunResponse:
+    """Lets npc try the policies. Raises Unusable."""
+    with _errors():
+        return node.npc.DryRun(request, timeout=_TIMEOUT_S)
+
+
+def has_changes(answer: npc_pb2.DryRunResponse, record: Record) -> bool:
+    """Whether a verdict would change. Raises Unusable if npc cannot tell."""
+    found = bool(answer.differences or answer.connections or listing.turned(join([record])))
+    if answer.is_incomplete and not found:
+        raise Unusable("there was too much to compare: give fewer policies at once")
+    return found
+
+
+def paragraphs(answer: npc_pb2.DryRunResponse) -> list[str]:
+    """Returns the text about the policies, about all pods, and about this node's connections."""
+    head = [*answer.policies, *(f"note: {note}" for note in answer.notes)]
+    parts = head, _pod_lines(answer), _connection_lines(answer)
+    return list(filter(None, map("\n".join, parts)))
 
 
 @contextmanager
@@ -74,10 +83,7 @@ def _errors() -> Iterator[None]:
         raise Unusable(error.reason if is_about_the_file else str(error)) from error
 
 
-def _lines(answer: npc_pb2.DryRunResponse) -> Iterator[str]:
-    yield from answer.policies
-    yield from (f"note: {note}" for note in answer.notes)
-    yield ""
+def _pod_lines(answer: npc_pb2.DryRunResponse) -> Iterator[str]:
     if not answer.differences:
         yield "pods: no verdict would change"
     else:
@@ -91,8 +97,6 @@ def _lines(answer: npc_pb2.DryRunResponse) -> Iterator[str]:
         yield from _difference_lines(difference)
     if answer.differences_left_out:
         yield f"{answer.differences_left_out} more differences; --limit lists more"
-    yield ""
-    yield from _connection_lines(answer)
 
 
 def _difference_lines(each: npc_pb2.DryRunResponse.Difference) -> Iterator[str]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, replace
+from typing import NamedTuple
 
 from weave_cli.console import reader, terminal, text
 from weave_cli.console.failure import Failure
@@ -27,21 +29,43 @@ NO_NPC = (
 )
 
 
+class Listed(NamedTuple):
+    """The connections of one node. `left_out` counts those that npc has not listed."""
+
+    flows: list[Judged]
+    left_out: int
+
+
 def flows(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """Prints open connections and the latest blocked ones; with `--follow` those from now on."""
     if arguments.all_namespaces:
         arguments.namespace = ""
-    try:
-        if arguments.since or arguments.output == listing.RAW:
+    if arguments.since or arguments.output == listing.RAW:
+        with npc_needed(node):
             listing.of_node(node, arguments)
-        else:
-            _print(node, arguments)
+    else:
+        _print(node, arguments)
+    return "", 0
+
+
+def judged_flows(node: Node, arguments: argparse.Namespace) -> Iterator[Listed]:
+    """Yields one list, or with `--follow` one each second. Raises Failure and ServiceError."""
+    judge = Judge(node, is_following=arguments.follow)
+    with npc_needed(node):
+        for part in _found(node, arguments):
+            yield Listed(judge.judged(part.flows), part.left_out)
+
+
+@contextlib.contextmanager
+def npc_needed(node: Node) -> Iterator[None]:
+    """Raises Failure if npc does not answer because the node has none."""
+    try:
+        yield
     except NotAnswering as error:
         cni = ask(node, "cni").cni
         if cni is None or cni.enforces_policy:
             raise
         raise Failure(NO_NPC) from error
-    return "", 0
 
 
 def _found(node: Node, arguments: argparse.Namespace) -> Iterator[Flows]:
@@ -51,15 +75,12 @@ def _found(node: Node, arguments: argparse.Namespace) -> Iterator[Flows]:
         if npc is not None and not npc.ready:
             # For example until the API server answers. The watch itself says nothing.
             terminal.warn(f"npc is not ready: {npc.reason}")
-        reader.end_watches_with_it(node)
         yield from node.watch_flows(arguments.pod, **wanted)
         return
     found = node.flows(arguments.pod, **wanted)
     if any(flow.bytes for flow in found.flows) and not _are_complete(node):
         found = replace(found, flows=tuple(replace(flow, bytes=0) for flow in found.flows))
     yield found
-    if arguments.output != "json":
-        explain_bytes(found.flows)
 
 
 def explain_bytes(listed: Iterable[Flow]) -> None:
@@ -79,24 +100,27 @@ def _are_complete(node: Node) -> bool:
 
 def _print(node: Node, arguments: argparse.Namespace) -> None:
     columns, offers, is_json = text.Columns(), Offers(), arguments.output == "json"
-    judge = Judge(node, is_following=arguments.follow)
     header: list[Sequence[str]] = [COLUMNS]
-    for part in _found(node, arguments):
-        listed = judge.judged(part.flows)
+    if arguments.follow:
+        reader.end_watches_with_it(node)
+    for listed, left_out in judged_flows(node, arguments):
         rows = [*header, *map(row, listed)]
         header = []
-        for line in map(_json, listed) if is_json else columns.lines(rows):
+        for line in map(as_json, listed) if is_json else columns.lines(rows):
             terminal.say(line)
         for line in remedies(listed, offers) if arguments.dropped and not is_json else ():
             terminal.warn(line)
-        if part.left_out:
-            terminal.warn(f"{part.left_out} more connections are not listed")
+        if left_out:
+            terminal.warn(f"{left_out} more connections are not listed")
+        if not (arguments.follow or is_json):
+            explain_bytes(each.flow for each in listed)
 
 
-def _json(judged: Judged) -> str:
+def as_json(judged: Judged, **first: str) -> str:
+    """Returns one line. `first` are further fields."""
     flow, excuse = judged.flow, {"excuse": judged.excuse} if judged.excuse else {}
     time = flow.time.isoformat() if flow.time else None
-    return json.dumps(asdict(flow, dict_factory=_known) | {"time": time} | excuse)
+    return json.dumps(first | asdict(flow, dict_factory=_known) | {"time": time} | excuse)
 
 
 def _known(fields: Iterable[tuple[str, object]]) -> dict[str, object]:

@@ -52,6 +52,22 @@ def drops(node: Node, *, follow: bool) -> tuple[str, int]:
 
     With `follow` it also prints new ones, until the user interrupts it.
     """
+    if not follow:
+        return "\n".join(_known_drops(node)) or "no connection was blocked since npc started", 0
+    reader.end_watches_with_it(node)
+    for line in followed_drops(node):
+        terminal.say(line)
+    return "", 0
+
+
+def followed_drops(node: Node) -> Iterator[str]:
+    """Yields the lines for the latest blocked connections, and then for each new one."""
+    yield from _known_drops(node) or [""]
+    for drop in node.watch_drops():
+        yield from _drop_lines(drop)
+
+
+def _known_drops(node: Node) -> list[str]:
     with errors_of("npc"):
         known = node.npc.ListDrops(npc_pb2.ListDropsRequest(), timeout=ANSWER_TIMEOUT_S)
     lines = [line for drop in calls.drops().read(known) for line in _drop_lines(drop)]
@@ -61,13 +77,7 @@ def drops(node: Node, *, follow: bool) -> tuple[str, int]:
     if known.staged:
         lines += ["", "new connections that staged policies would have blocked on this node:"]
         lines += [f"{staged.connections:>8} {staged.policy}" for staged in known.staged]
-    if not follow:
-        return "\n".join(lines) or "no connection was blocked since npc started", 0
-    terminal.say("\n".join(lines))
-    reader.end_watches_with_it(node)
-    for drop in node.watch_drops():
-        terminal.say("\n".join(_drop_lines(drop)))
-    return "", 0
+    return lines
 
 
 def _drop_lines(drop: Drop) -> Iterator[str]:

@@ -35,10 +35,15 @@ class Staged:
 
 def staged(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """What the pods of this node have connected to. Raises ServiceError."""
+    return render(read(node), arguments.output), 0
+
+
+def read(node: Node) -> list[Staged]:
+    """Asks npc. Raises ServiceError."""
     request = npc_pb2.ListDropsRequest(destinations=True)
     with errors_of("npc"):
         answer = node.npc.ListDrops(request, timeout=ANSWER_TIMEOUT_S)
-    return render(map(_read, answer.staged), arguments.output), 0
+    return list(map(_read, answer.staged))
 
 
 def render(parts: Iterable[Staged], output: str) -> str:

@@ -1,21 +1,24 @@
-"""Tells other nodes what only this one knows: its problems, and answers of `weave why`."""
+"""Tells other nodes what only this one knows: its problems, and answers to questions."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
-import sys
+import json
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from weave_cli.diagnosis.why import passing
+from weave.diagnosis.v1.diagnosis_pb2_grpc import add_DiagnosisServicer_to_server
+from weave_cli.sidecar.peer_questions import PeerQuestions
+from weave_cli.sidecar.servicer import Servicer
 from weave_cli.sources.answers import ask
 from weave_cli.web import problems
 from weave_client import AsyncNode, Node, NotAnswering
 from weave_model.errors import DomainError
 from weave_model.version import VERSION
 from weave_runtime.rpc import replication
+from weave_runtime.rpc.server import Server
 from weave_runtime.tasks.pulse import pulse
 
 if TYPE_CHECKING:
@@ -27,10 +30,6 @@ _REWORD_S = 60.0
 # Longer than a restart of npc takes.
 _AWAY_LOOKS = 3
 _PAUSE_S = 1.0
-_MAX_ANSWER_BYTES = 10_000
-_MAX_QUESTION_BYTES = 1000
-
-log = logging.getLogger(__name__)
 
 
 async def serve(run_dir: Path) -> None:
@@ -42,22 +41,11 @@ async def serve(run_dir: Path) -> None:
                 break
             await asyncio.sleep(_PAUSE_S)
         tasks.create_task(_publish(gossip, run_dir))
-        answering: asyncio.Task[None] | None = None
-        messages = replication.messages(gossip, passing.TOPIC_QUESTIONS)
-        async with contextlib.aclosing(messages):
-            async for message in messages:
-                try:
-                    payload = message.payload[:_MAX_QUESTION_BYTES]
-                    question = passing.decode(payload, passing.Question)
-                except ValueError:
-                    continue
-                if answering and not answering.done():
-                    busy = passing.Answer(question.id, 2, "it answers another question: try again")
-                    await _send(gossip, message.source, busy)
-                else:
-                    answering = tasks.create_task(
-                        _answer(gossip, run_dir, message.source, question)
-                    )
+        with Node(run_dir) as services:
+            server = Server(run_dir / "diagnosis" / "api.sock", ready=lambda: "")
+            server.add(add_DiagnosisServicer_to_server, Servicer(services, run_dir))
+            async with server:
+                await PeerQuestions(services, gossip, run_dir).serve()
 
 
 async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
@@ -75,7 +63,7 @@ async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:
             found = problems.to_publish(answers)
             if now() >= reword_at or {p.part for p in found} != {p.part for p in told.problems}:
                 told, reword_at = problems.Published(VERSION, found), now() + _REWORD_S
-            await document.publish(passing.encode(told))
+            await document.publish(_encoded(told))
             has_failed = "npc" in answers.problems or bool(answers.npc and answers.npc.reason)
             looks = looks + 1 if has_failed else 0
             is_away, is_back = looks >= _AWAY_LOOKS, answers.npc and not looks
@@ -98,37 +86,5 @@ async def _say_npc_away(gossip: GossipAsyncStub, *, is_away: bool) -> bool | Non
     return None
 
 
-async def _answer(
-    gossip: GossipAsyncStub, run_dir: Path, peer: str, question: passing.Question
-) -> None:
-    words = question.source, question.destination, question.port
-    log.info("peer %s asked why %r", peer, words)
-    await _send(gossip, peer, passing.Answer(question.id))
-    try:
-        status, text = await _why(run_dir, *words)
-    except (OSError, ValueError) as error:
-        status, text = 2, str(error) or f"no answer in {passing.LIMIT_S:g} s"
-    await _send(gossip, peer, passing.Answer(question.id, status, text))
-
-
-async def _why(run_dir: Path, *words: str) -> tuple[int, str]:
-    """A process of its own gives its memory back."""
-    command = "-m", "weave_cli", f"--run-dir={run_dir}", "why", "--here", "--", *words
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
-    )
-    try:
-        async with asyncio.timeout(passing.LIMIT_S):
-            out, err = await process.communicate()
-    finally:
-        with contextlib.suppress(ProcessLookupError):
-            process.kill()
-        status = await process.wait()
-    text = (out or err)[-_MAX_ANSWER_BYTES:].decode(errors="replace")
-    return status if out else 2, text.strip().removeprefix("ERROR: ")
-
-
-async def _send(gossip: GossipAsyncStub, peer: str, answer: passing.Answer) -> None:
-    # The peer reports a missing answer.
-    with contextlib.suppress(DomainError):
-        await replication.send(gossip, peer, passing.TOPIC_ANSWERS, passing.encode(answer))
+def _encoded(told: problems.Published) -> bytes:
+    return json.dumps(asdict(told), ensure_ascii=False, separators=(",", ":")).encode()

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from weave.cni.v1 import cni_pb2
+from weave.diagnosis.v1 import diagnosis_pb2
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
@@ -16,7 +17,12 @@ from weave.router.v1 import router_pb2
 from weave_client import ANSWER_TIMEOUT_S, Node, Path, ServiceError, errors_of, read_path
 from weave_model.problem import Problem
 from weave_runtime.problems import problem_file
+from weave_runtime.problems.problem_list import read_problem, write_problem
 
+# With cni-shim, npc is asked, too.
+SERVICES = ("gossip", "ipam", "router", "cni")
+# The state of the path to a holder of an egress address that is the node itself.
+OWN = "own"
 _REQUESTS: Mapping[str, Any] = {
     "gossip": gossip_pb2.GetStatusRequest,
     "ipam": ipam_pb2.GetStatusRequest,
@@ -93,6 +99,34 @@ def left_by(silent: Collection[str], run_dir: str | None) -> dict[str, Sequence[
     services = [*silent, "npc"] if "cni" in silent else silent
     found = {service: problem_file.read(pathlib.Path(run_dir, service)) for service in services}
     return {service: problems for service, problems in found.items() if problems}
+
+
+def write_answers(answers: Answers) -> diagnosis_pb2.GetStatusResponse:
+    """Returns them as a message."""
+    message = diagnosis_pb2.GetStatusResponse(**{k: getattr(answers, k) for k in _REQUESTS})
+    for service in dict.fromkeys([*answers.problems, *answers.left]):
+        left = map(write_problem, answers.left.get(service, ()))
+        message.silent.add(service=service, reason=answers.problems.get(service), problems=left)
+    return message
+
+
+def read_answers(message: diagnosis_pb2.GetStatusResponse) -> Answers:
+    """Reverses `write_answers`."""
+    return Answers(
+        **{field.name: value for field, value in message.ListFields() if field.name in _REQUESTS},
+        problems={each.service: each.reason for each in message.silent if each.reason},
+        left={e.service: list(map(read_problem, e.problems)) for e in message.silent if e.problems},
+    )
+
+
+def holders_of(answers: Answers) -> dict[str, str]:
+    """The state of the path to each peer that holds an egress address."""
+    entries = answers.router.egress if answers.router else ()
+    holders = {peer.name for e in entries for address in e.addresses for peer in address.holders}
+    states = {path.peer: path.state for path in paths_of(answers)} if holders else {}
+    # The router has a path to each peer but itself.
+    own = {answers.gossip.name} if answers.gossip else holders - states.keys()
+    return {peer: OWN if peer in own else states.get(peer, "unknown") for peer in holders}
 
 
 def paths_of(answers: Answers) -> tuple[Path, ...]:

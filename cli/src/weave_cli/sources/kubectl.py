@@ -10,14 +10,16 @@ import re
 import subprocess
 import tempfile
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from subprocess import PIPE
 from typing import IO, Any, NamedTuple
 
+from weave_cli.carrier.channel import OLDER, Broken, Stream
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import warn
 from weave_cli.console.text import printable
 from weave_cli.sources.login import SharedLogin, kubeconfigs, user_of
+from weave_client import Node
 
 _TIMEOUT_S = 300
 _UNKNOWN_KIND = "the server doesn't have a resource type"
@@ -35,6 +37,12 @@ def leash():
     os._exit(130)
 threading.Thread(target=leash, daemon=True).start()
 exec(sys.argv.pop(1))
+"""
+_NO_CARRIER = 69
+_CARRIER = f"""
+import importlib.util, runpy, sys
+importlib.util.find_spec("weave_cli.answering") or sys.exit({_NO_CARRIER})
+runpy.run_module("weave_cli.answering", run_name="__main__")
 """
 
 OnLine = Callable[[str], None]
@@ -125,48 +133,78 @@ class Kubectl:
             raise Unusable(f"kubectl exec: {done.cause}")
         return done._replace(err=done.err.partition(_EXITED)[0])
 
+    def ask[V](
+        self, where: Sequence[str], question: Callable[[Node], V], timeout_s: float | None
+    ) -> V:
+        """Asks the node of an agent's container. Also raises what `question` raises."""
+        words = ["exec", *where, "--stdin", "--", "python3", "-c", _CARRIER]
+        with self._started(words, timeout_s) as (process, done):
+            pipes: Any = process.stdout, process.stdin
+            try:
+                with Stream(*(each.buffer for each in pipes)).node() as node:
+                    return question(node)
+            except Broken as error:
+                # Output that is no answer would keep the process from its end.
+                pipes[0].close()
+                ended = done()
+                if ended.status == _NO_CARRIER:
+                    raise Unusable(OLDER) from error
+                cause = ended._replace(err=ended.err.partition(_EXITED)[0]).cause
+                raise Unusable(f"kubectl exec: {cause}") from error
+
     def _call(
         self, words: Sequence[str], stdin: str, timeout_s: float, on_line: OnLine | None
     ) -> Done:
         lines: list[str] = []
+        with self._started(words, None if on_line else timeout_s) as (process, done):
+            assert process.stdin
+            assert process.stdout
+            # kubectl may have failed already. Windows has no BrokenPipeError for that.
+            with contextlib.suppress(OSError):
+                print(stdin, end="", file=process.stdin, flush=True)
+                if words[0] != "exec":
+                    process.stdin.close()
+            for line in process.stdout:
+                (on_line or lines.append)(line)
+            return done()._replace(out="".join(lines))
+
+    @contextlib.contextmanager
+    def _started(
+        self, words: Sequence[str], timeout_s: float | None
+    ) -> Iterator[tuple[subprocess.Popen[str], Callable[[], Done]]]:
+        """Yields the process, and a function that waits for its end. It is killed afterwards."""
         is_late = threading.Event()
 
         def give_up() -> None:
             is_late.set()
             process.kill()
 
-        timer = threading.Timer(timeout_s, give_up)
-        launcher = self._launcher
-        launcher.log_in(timeout_s)
-        with tempfile.TemporaryFile() as errors, launcher.start(words, errors) as process:
+        def done() -> Done:
+            status = process.wait()
+            if is_late.is_set():
+                raise Unusable(f"kubectl {' '.join(words[:2])}: no answer in {timeout_s:g} s")
+            errors.seek(0)
+            ended = Done(status, "", errors.read().decode(errors="replace"))
+            self._launcher.ended(ended)
+            return ended
+
+        timer = threading.Timer(timeout_s or 0, give_up)
+        self._launcher.log_in(timeout_s or _TIMEOUT_S)
+        with tempfile.TemporaryFile() as errors, self._launcher.start(words, errors) as process:
             assert process.stdin
-            assert process.stdout
             try:
                 self._running.add(process)
                 if self.closed.is_set():
                     raise Unusable("interrupted")
-                if not on_line:
+                if timeout_s:
                     timer.start()
-                # kubectl may have failed already. Windows has no BrokenPipeError for that.
-                with contextlib.suppress(OSError):
-                    print(stdin, end="", file=process.stdin, flush=True)
-                    if words[0] != "exec":
-                        process.stdin.close()
-                for line in process.stdout:
-                    (on_line or lines.append)(line)
-                status = process.wait()
+                yield process, done
             finally:
                 timer.cancel()
                 process.kill()
                 self._running.discard(process)
                 with contextlib.suppress(OSError):
                     process.stdin.close()
-            if is_late.is_set():
-                raise Unusable(f"kubectl {' '.join(words[:2])}: no answer in {timeout_s:g} s")
-            errors.seek(0)
-            done = Done(status, "".join(lines), errors.read().decode(errors="replace"))
-        launcher.ended(done)
-        return done
 
 
 class _Launcher:

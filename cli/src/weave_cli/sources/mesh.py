@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
+import queue
 import threading
-from collections.abc import Collection, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import grpc
@@ -13,64 +14,68 @@ from google.protobuf.message import DecodeError, Message
 
 from weave.diagnosis.v1.carrier_pb2 import Answer, Question
 from weave.gossip.v1 import gossip_pb2
-from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
+from weave_client import ANSWER_TIMEOUT_S, Node, NotFound, errors_of
 
 TOPIC_QUESTIONS, TOPIC_ANSWERS = "questions-1", "answers-1"
 WHY, SUMMARY = (f"/weave.diagnosis.v1.Diagnosis/{name}" for name in ("Why", "GetSummary"))
 # The trace of a silent tunnel takes half a minute.
 LIMIT_S = 50.0
 # A node that is down does not answer. One that needs longer sends a receipt first.
-_RECEIPT_S = 2.0
+_SILENCE_S = 2.0
+# gossip queues 64 messages for a link, and drops the oldest.
+_AT_ONCE = 48
 
 
 def ask(
-    node: Node, peers: Collection[str], method: str, request: Message
+    node: Node, peers: Iterable[str], method: str, request: Message
 ) -> Iterator[tuple[str, Answer]]:
     """Yields the answer of each peer that gives one. Raises ServiceError if gossip is down."""
     question = Question(
         id=int.from_bytes(os.urandom(8)), method=method, request=request.SerializeToString()
     )
+    unasked, waiting, patience_s = iter(peers), set[str](), _SILENCE_S
+    with _answers(node, question.id) as answers, contextlib.suppress(queue.Empty):
+        while True:
+            while len(waiting) < _AT_ONCE and (peer := next(unasked, "")):
+                waiting.update([peer] * _send(node, peer, question))
+            if not waiting:
+                return
+            peer, answer = answers.get(timeout=patience_s)
+            if peer in waiting and answer.HasField("end"):
+                waiting.remove(peer)
+                yield peer, answer
+            elif peer in waiting and method == WHY:
+                patience_s = LIMIT_S
+
+
+@contextlib.contextmanager
+def _answers(node: Node, wanted: int) -> Iterator[queue.Queue[tuple[str, Answer]]]:
+    """Collects the answers to one question. Those after the time limit do not count."""
+    found: queue.Queue[tuple[str, Answer]] = queue.Queue()
     receiving = gossip_pb2.ReceiveRequest(topic=TOPIC_ANSWERS)
-    stream: Any = node.gossip.Receive(receiving, timeout=LIMIT_S + _RECEIPT_S)
-    silence = threading.Timer(_RECEIPT_S, stream.cancel)
-    try:
-        with errors_of("gossip"):
-            # From now on, no answer is lost.
-            stream.initial_metadata()
-            waiting = _send(node, peers, question)
-        silence.start()
+    stream: Any = node.gossip.Receive(receiving, timeout=LIMIT_S + _SILENCE_S)
+
+    def collect() -> None:
         with contextlib.suppress(grpc.RpcError):
-            for message in stream if waiting else ():
-                answer = _read(message.payload)
-                if message.source not in waiting or answer.id != question.id:
-                    continue
-                if answer.HasField("end"):
-                    waiting.remove(message.source)
-                    yield message.source, answer
-                elif method == WHY:
-                    silence.cancel()
-                if not waiting:
-                    return
+            for message in stream:
+                with contextlib.suppress(DecodeError):
+                    if (answer := Answer.FromString(message.payload)).id == wanted:
+                        found.put((message.source, answer))
+
+    try:
+        # From now on, no answer is lost.
+        stream.initial_metadata()
+        threading.Thread(target=collect, daemon=True).start()
+        yield found
     finally:
-        silence.cancel()
         stream.cancel()
 
 
-def _send(node: Node, peers: Collection[str], question: Question) -> set[str]:
-    """Returns the peers to which the mesh has a route."""
-    send, payload = node.gossip.Send, question.SerializeToString()
-    calls = {
-        peer: send.future(
-            gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload),
-            timeout=ANSWER_TIMEOUT_S,
-        )
-        for peer in peers
-    }
-    return {peer for peer, call in calls.items() if not call.exception()}
-
-
-def _read(payload: bytes) -> Answer:
-    try:
-        return Answer.FromString(payload)
-    except DecodeError:
-        return Answer()
+def _send(node: Node, peer: str, question: Question) -> bool:
+    """Returns whether the mesh has a route to the peer."""
+    payload = question.SerializeToString()
+    request = gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload)
+    with contextlib.suppress(NotFound), errors_of("gossip"):
+        node.gossip.Send(request, timeout=ANSWER_TIMEOUT_S)
+        return True
+    return False

@@ -3,3 +3,5 @@
 It listens only on the loopback address of its own network namespace. So the only way in is
 `kubectl port-forward`, and RBAC decides who may ask. Its certificate lets it only read the nodes.
 """
+
+PORT = 6793

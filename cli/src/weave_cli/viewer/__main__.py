@@ -1,101 +1,87 @@
-"""Serves the questions of `kubectl weave`: `python -m weave_cli.viewer CERTIFICATES [PORT]`.
+"""Carries the calls of `kubectl weave`: `python -m weave_cli.viewer CERTIFICATES [PORT]`.
 
-Each question gets a process of its own, which gives its memory back and ends with its connection.
+Each connection gets a process of its own, which gives its memory back and ends with it.
 """
 
 from __future__ import annotations
 
-import contextlib
-import io
+import ipaddress
 import os
 import signal
 import socket
 import socketserver
 import sys
-import threading
-from collections.abc import Callable
+from collections.abc import Iterable
 from functools import partial
-from multiprocessing.connection import wait
 from typing import Any, NoReturn
 
-import msgspec
+import grpc
 
-from weave_cli.viewer.answering import answer
-from weave_cli.viewer.messages import MAX_QUESTION_BYTES, PORT, Part, Question, line
+from weave.diagnosis.v1.carrier_pb2 import Question
+from weave_cli.carrier.serving import forward, serve
+from weave_cli.viewer import PORT
+from weave_cli.web.access import Access
+from weave_client import ServiceError
+from weave_client.channels import Channels, RemoteChannels
 
 # A question comes with its connection.
 _QUESTION_S = 10.0
-# Each question is a process, so this bounds the memory.
-_MAX_QUESTIONS = 48
-_LONGEST_LIMIT_S = 3600
+# Each connection is a process, so this bounds the memory.
+_MAX_CONNECTIONS = 48
+# The nodes refuse every change. The viewer's role does not give all that they let a client read.
+_CALLS = {
+    "diagnosis.v1.Diagnosis": "GetStatus GetSummary ListSummaries Why",
+    "npc.v1.Npc": "DryRun Explain GetStatus ListDrops ListFlows ReadRecord WatchDrops WatchFlows",
+    "router.v1.Router": "GetStatus ListAttachments ListGroups",
+    "ipam.v1.Ipam": "GetStatus",
+    "cni.v1.Cni": "GetStatus",
+}
+_METHODS = {f"/weave.{name}/{each}" for name, calls in _CALLS.items() for each in calls.split()}
 
 
-class _Stream(io.TextIOBase):
-    """Stands in for the standard output or error."""
+class _Connection:
+    """The calls for the node that the first question names."""
 
-    def __init__(self, send: Callable[[str], None]) -> None:
-        self._send = send
+    def __init__(self, certificates: str) -> None:
+        self._certificates = certificates
+        self._channels: Channels[grpc.Channel] | None = None
 
-    def write(self, text: str) -> int:
-        self._send(text)
-        return len(text)
+    def call(self, question: Question) -> Iterable[bytes]:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        print(f"asked {question.host!r}: {question.method!r}"[:300], flush=True)
+        if question.method not in _METHODS:
+            raise _refusal("this needs pods/exec: the viewer only reads")
+        self._channels = self._channels or self._connect(question.host)
+        return forward(self._channels, question)
 
-
-class _Conversation:
-    """One connection, in its own process."""
-
-    def __init__(self, connection: socket.socket) -> None:
-        self._connection = connection
-        self._turn = threading.RLock()
-
-    def run(self, certificates: str) -> NoReturn:
-        question = self._read()
-        print(f"asked {question.host!r}: {question.words!r}"[:300], flush=True)
-        threading.Thread(target=self._leash, args=(question.timeout_s,), daemon=True).start()
-        sys.stdin = io.TextIOWrapper(io.BytesIO(question.stdin.encode()))
-        with (
-            contextlib.redirect_stdout(_Stream(lambda text: self._send(Part(out=text)))),
-            contextlib.redirect_stderr(_Stream(lambda text: self._send(Part(err=text)))),
-        ):
-            self._end(Part(status=answer(question, certificates)))
-
-    def _read(self) -> Question:
-        self._connection.settimeout(_QUESTION_S)
+    def _connect(self, host: str) -> Channels[grpc.Channel]:
         try:
-            data = self._connection.makefile("rb").readline(MAX_QUESTION_BYTES)
-            question = msgspec.json.decode(data, type=Question)
-        except (OSError, ValueError, msgspec.DecodeError, RecursionError) as error:
-            self._end(Part(err=f"the viewer cannot read the question: {error}\n", status=2))
-        self._connection.settimeout(None)
-        return question
+            address = ipaddress.ip_address(host)
+            way = Access.remote(
+                f"[{address}]" if address.version == 6 else host, self._certificates
+            )
+        except (ValueError, OSError) as error:
+            raise _refusal(f"the viewer cannot ask the node: {error}") from error
+        assert way.certificates
+        return RemoteChannels(way.address, way.certificates, grpc.secure_channel)
 
-    def _leash(self, timeout_s: int) -> None:
-        """The time limit is kept here: kubectl ends all its connections if one is cut."""
-        limit_s = max(1, min(timeout_s, _LONGEST_LIMIT_S)) if timeout_s else None
-        # The plugin sends nothing more, so this is the end of the connection.
-        if wait([self._connection], limit_s):
-            os._exit(0)
-        self._end(Part(err=f"no answer in {limit_s} s\n", status=2))
 
-    def _send(self, part: Part) -> None:
-        with self._turn, contextlib.suppress(OSError):
-            self._connection.sendall(line(part))
-
-    def _end(self, last: Part) -> NoReturn:
-        with self._turn:
-            self._send(last)
-            os._exit(0)
+def _refusal(reason: str) -> ServiceError:
+    return ServiceError(reason, grpc.StatusCode.PERMISSION_DENIED, reason)
 
 
 class _Server(socketserver.ForkingTCPServer):
     allow_reuse_address = True
     block_on_close = False
     request_queue_size = 128
-    max_children = _MAX_QUESTIONS
+    max_children = _MAX_CONNECTIONS
 
 
 def _converse(certificates: str, connection: socket.socket, *_: Any) -> NoReturn:
-    _Conversation(connection).run(certificates)
+    # The signal ends this process.
+    signal.setitimer(signal.ITIMER_REAL, _QUESTION_S)
+    serve(connection.makefile("rb"), connection.makefile("wb"), _Connection(certificates).call)
+    os._exit(0)
 
 
 def main(certificates: str, port: str = str(PORT)) -> None:

@@ -9,6 +9,11 @@
 `AsyncNode` has the same methods for asyncio. All addresses are text.
 """
 
+# A process that only carries calls needs none of them, and starts for each node.
+__lazy_modules__ = [
+    f"weave_client.{each}" for each in ("asynchronous", "calls", "record", "synchronous", "values")
+]
+
 from weave_client.asynchronous import AsyncNode
 from weave_client.calls import read_path
 from weave_client.channels import ANSWER_TIMEOUT_S, RUN_DIR, Certificates

@@ -12,6 +12,7 @@ from typing import Any, Self, TypeVar
 import grpc
 
 from weave.cni.v1 import cni_pb2_grpc
+from weave.diagnosis.v1 import diagnosis_pb2_grpc
 from weave.gossip.v1 import gossip_pb2_grpc
 from weave.ipam.v1 import ipam_pb2_grpc
 from weave.npc.v1 import npc_pb2_grpc
@@ -138,6 +139,11 @@ class AsyncNode:
     def cni(self) -> cni_pb2_grpc.CniAsyncStub:
         """The interfaces of pods."""
         return cni_pb2_grpc.CniStub(self._channels["cni"])
+
+    @property
+    def diagnosis(self) -> diagnosis_pb2_grpc.DiagnosisAsyncStub:
+        """Questions about the whole node, such as why a connection fails."""
+        return diagnosis_pb2_grpc.DiagnosisStub(self._channels["diagnosis"])
 
     async def _ask(self, call: calls.Call[V]) -> V:
         method: Any = getattr(getattr(self, call.service), call.method)

@@ -166,6 +166,20 @@ class RemoteChannels(Channels[C]):
         """Does nothing: gRPC's own text names the address and the reason."""
 
 
+class GivenChannel(Channels[C]):
+    """One channel that the caller has made, for all services."""
+
+    def __init__(self, channel: C) -> None:
+        super().__init__("", lambda *_: channel)
+        self._opened[""] = self._channel = channel
+
+    def __getitem__(self, service: str) -> C:
+        return self._channel
+
+    def probe(self, service: str) -> None:
+        """Does nothing: the channel itself names a service that is down."""
+
+
 def _reason(error: OSError, path: pathlib.Path) -> str:
     match error.errno:
         case errno.ENOENT:

@@ -11,6 +11,7 @@ from typing import Any, Self, TypeVar
 import grpc
 
 from weave.cni.v1 import cni_pb2_grpc
+from weave.diagnosis.v1 import diagnosis_pb2_grpc
 from weave.gossip.v1 import gossip_pb2_grpc
 from weave.host.v1 import host_pb2_grpc
 from weave.ipam.v1 import ipam_pb2_grpc
@@ -23,6 +24,7 @@ from weave_client.channels import (
     WATCH_PAUSE_S,
     Certificates,
     Channels,
+    GivenChannel,
     RemoteChannels,
 )
 from weave_client.errors import LOST, NotAnswering, ServiceError, errors_of
@@ -42,8 +44,8 @@ class Node:
     A method that yields its answers continues after a restart of the service. It raises
     ServiceError if the service refuses the call, or if there is no connection at the beginning.
 
-    `gossip`, `ipam`, `router`, `npc` and `cni` are the gRPC stubs, for all other calls. Use
-    `errors_of` with them.
+    `gossip`, `ipam`, `router`, `npc`, `cni` and `diagnosis` are the gRPC stubs, for all other
+    calls. Use `errors_of` with them.
     """
 
     def __init__(
@@ -61,6 +63,13 @@ class Node:
             if certificates
             else Channels(address, grpc.insecure_channel)
         )
+
+    @classmethod
+    def through(cls, channel: grpc.Channel) -> Self:
+        """Returns the node that this channel leads to. `close` closes the channel."""
+        node = cls()
+        node.run_dir, node._channels = None, GivenChannel(channel)
+        return node
 
     def __enter__(self) -> Self:
         return self
@@ -157,6 +166,11 @@ class Node:
     def host(self) -> host_pb2_grpc.HostStub:
         """The names of containers. Only plain hosts have this service."""
         return host_pb2_grpc.HostStub(self._channels["host"])
+
+    @property
+    def diagnosis(self) -> diagnosis_pb2_grpc.DiagnosisStub:
+        """Questions about the whole node, such as why a connection fails."""
+        return diagnosis_pb2_grpc.DiagnosisStub(self._channels["diagnosis"])
 
     def _ask(self, call: calls.Call[V]) -> V:
         method: Any = getattr(getattr(self, call.service), call.method)

@@ -8,6 +8,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 
 from weave.cni.v1 import cni_pb2
+from weave.diagnosis.v1 import diagnosis_pb2
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
@@ -17,15 +18,14 @@ from weave_remote.core.access import Method
 # By the name of the folder with the socket of the service.
 _MODULES: dict[str, Any] = {
     "cni": cni_pb2,
+    "diagnosis": diagnosis_pb2,
     "gossip": gossip_pb2,
     "ipam": ipam_pb2,
     "npc": npc_pb2,
     "router": router_pb2,
 }
 _SHOWN_CHARACTERS = 300
-_SEND = "/weave.gossip.v1.Gossip/Send"
-# The container `weave` answers the messages of this topic.
-_WHY_TOPIC = "why-1"
+_WHY = "/weave.diagnosis.v1.Diagnosis/Why"
 
 
 def interfaces() -> Iterator[tuple[str, list[Method]]]:
@@ -46,11 +46,9 @@ def _method(folder: str, described: Any) -> Method:
 
 
 def is_why(method: Method, request: bytes) -> bool:
-    """Whether the call sends a question of `weave why` to a peer."""
+    """Whether the call is a `weave why` that sends no datagram to a program."""
     try:
-        return (
-            method.path == _SEND and gossip_pb2.SendRequest.FromString(request).topic == _WHY_TOPIC
-        )
+        return method.path == _WHY and not diagnosis_pb2.WhyRequest.FromString(request).live
     except DecodeError:
         return False
 

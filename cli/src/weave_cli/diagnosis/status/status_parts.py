@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 
-from weave_cli.actions import encryption, host
+from weave_cli.actions import encryption
 from weave_cli.console import retired
 from weave_cli.diagnosis import egress
 from weave_cli.diagnosis.status import fast_path, lists, multicast, status
-from weave_cli.sources.answers import ask
+from weave_cli.sources.answers import Answers, ask
 from weave_client import Node
 
 # What `weave status` and its sub-commands show, and the services that they ask.
@@ -30,16 +30,29 @@ PARTS = {
 
 def show_status(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
     """Shows the part that the user named, or the summary."""
-    if (arguments.what or "") not in PARTS:
-        retired.refuse_options("status", [arguments.what])
-    render, services = PARTS[arguments.what or ""]
-    answers = ask(node, *services)
+    answers = ask(node, *services_of(arguments.what or ""))
     if getattr(arguments, "output", "") == "json":
         from weave_cli.diagnosis.status.status_json import as_json
 
         return as_json(node, answers, arguments.what), int(bool(answers.problems))
-    if arguments.what == "dns":
+    return show_part(node, answers, arguments.what or "")
+
+
+def services_of(part: str) -> tuple[str, ...]:
+    """Returns the services whose status a part needs. Raises Failure for an unknown part."""
+    if part not in PARTS:
+        retired.refuse_options("status", [part])
+    return PARTS[part][1]
+
+
+def show_part(node: Node, answers: Answers, part: str) -> tuple[str, int]:
+    """Returns the text and the exit status."""
+    if part == "dns":
+        # The plugin also runs where this module does not.
+        from weave_cli.actions import host
+
         return host.dns_status(node)
+    render = PARTS[part][0]
     text = render(answers) if render else multicast.status(node, answers)
     # With empty lines around it, as in Weave Net.
-    return (f"\n{text}\n" if not arguments.what else text), int(bool(answers.problems))
+    return (text if part else f"\n{text}\n"), int(bool(answers.problems))

@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, replace
 
+from weave.diagnosis.v1.diagnosis_pb2 import VerifyResponse
 from weave_cli.console.failure import Unusable
-from weave_cli.console.text import printable
 from weave_cli.diagnosis.verify import firewall, interfaces, ways
 from weave_cli.diagnosis.verify.beliefs import Beliefs, read
+from weave_cli.diagnosis.verify.printing import printed
 from weave_cli.diagnosis.verify.seen import Seen
 from weave_client import Node, ServiceError
 
@@ -27,22 +28,25 @@ class Comparison:
 
 def verify(node: Node) -> tuple[str, int]:
     """One line for each difference. Exit status 1: there is one. Raises Unusable."""
+    return printed(compare(node))
+
+
+def compare(node: Node) -> VerifyResponse:
+    """Reads the kernel of this machine. Raises Unusable."""
     try:
-        return _verify(node)
+        found = _compare(node)
+        differences = found.differences
+        if differences:
+            # Pods come and go all the time. Only what a second look shows, too, is a difference.
+            time.sleep(_PAUSE_S)
+            found = _compare(node)
+            differences = tuple(each for each in found.differences if each in differences)
     except ServiceError as error:
         raise Unusable(str(error)) from error
-
-
-def _verify(node: Node) -> tuple[str, int]:
-    found = _compare(node)
-    differences = found.differences
-    if differences:
-        # Pods come and go all the time. Only what a second look shows, too, is a difference.
-        time.sleep(_PAUSE_S)
-        found = _compare(node)
-        differences = tuple(each for each in found.differences if each in differences)
-    lines = list(differences) or [_summary(found.beliefs)]
-    return "\n".join(map(printable, lines)), int(bool(differences))
+    nodes = sum(1 for _ in found.beliefs.peers())
+    return VerifyResponse(
+        differences=differences, interfaces=len(found.beliefs.pods), other_nodes=nodes
+    )
 
 
 def _compare(node: Node) -> Comparison:
@@ -62,13 +66,3 @@ def _compare(node: Node) -> Comparison:
     )
     # Peers with one relay give the same text.
     return Comparison(beliefs, seen, tuple(dict.fromkeys(differences)))
-
-
-def _summary(beliefs: Beliefs) -> str:
-    pods, nodes = len(beliefs.pods), sum(1 for _ in beliefs.peers())
-    parts = [_number(pods, "interface"), _number(nodes, "other node")]
-    return f"no difference: {' of pods, '.join(parts)}"
-
-
-def _number(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"

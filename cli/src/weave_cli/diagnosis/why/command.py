@@ -208,4 +208,5 @@ def _hint(case: Case) -> Iterator[str]:
 
 
 def _message(step: Step) -> WhyResponse.Step:
-    return WhyResponse.Step(part=step.part, result=f"RESULT_{step.result.name}", text=step.text)
+    result = WhyResponse.Step.Result.Value(f"RESULT_{step.result.name}")
+    return WhyResponse.Step(part=step.part, result=result, text=step.text)

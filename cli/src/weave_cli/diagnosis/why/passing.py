@@ -1,4 +1,4 @@
-"""Passes a whole question on to another node. `sidecar/answering.py` answers it there."""
+"""Passes a whole question on to another node. `sidecar/peer_questions.py` answers it there."""
 
 from __future__ import annotations
 

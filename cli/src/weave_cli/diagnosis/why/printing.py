@@ -13,8 +13,12 @@ _MARKS = {WhyResponse.Step.Result.Value(f"RESULT_{each.name}"): each.value for e
 
 def printed(answer: WhyResponse) -> tuple[str, int]:
     """Returns the text, and the exit status: 1 for a fault."""
-    is_fine = answer.verdict in (answer.VERDICT_WORKS, answer.VERDICT_NO_FAULT_FOUND)
-    return "\n".join(map(printable, _lines(answer))), int(not is_fine)
+    return "\n".join(map(printable, _lines(answer))), int(is_fault(answer))
+
+
+def is_fault(answer: WhyResponse) -> bool:
+    """Whether something stops the connection, or should stop it and does not."""
+    return answer.verdict not in (answer.VERDICT_WORKS, answer.VERDICT_NO_FAULT_FOUND)
 
 
 def _lines(answer: WhyResponse) -> Iterator[str]:

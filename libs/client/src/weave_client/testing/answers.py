@@ -227,6 +227,11 @@ def dry_run() -> npc_pb2.DryRunResponse:
     answer = npc_pb2.DryRunResponse
     after = ["ingress denied: NetworkPolicy shop/db selects the destination, and no rule allows it"]
     return answer(
+        changes=[
+            answer.Change(
+                policy="NetworkPolicy shop/db", kind=answer.Change.KIND_NEW, namespace="shop"
+            )
+        ],
         policies=["NetworkPolicy shop/db: new"],
         notes=["document 1: Service is not a policy and is left out"],
         differences=[

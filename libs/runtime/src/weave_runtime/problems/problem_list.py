@@ -78,6 +78,11 @@ def write_problems(problems: Iterable[Problem]) -> list[types_pb2.Problem]:
     return messages
 
 
+def write_problem(problem: Problem) -> types_pb2.Problem:
+    """Returns one entry as a message."""
+    return _message(problem, problem.cause)
+
+
 def read_problem(message: types_pb2.Problem) -> Problem:
     """A severity of a later release counts as a warning."""
     is_known = int(message.severity) in list(Severity)

@@ -3,7 +3,7 @@ COMMENTS = {
     (2,): ' Questions about a whole node. The container `weave` answers them. Callers: kubectl weave, and the\n weave command of other nodes.\n',
     (6, 0, 2, 0): ' Finds out why a connection fails. For a TCP port, the source opens a test connection. A caller\n may repeat it. Errors: FAILED_PRECONDITION (an unknown end, or one that no node can examine),\n UNAVAILABLE (a service that it needs is down).\n',
     (6, 0, 2, 1): ' Compares the kernel with what the services say. Changes nothing. Errors: FAILED_PRECONDITION\n (it could not compare them).\n',
-    (6, 0, 2, 2): ' Returns the status of each service, and why a service does not answer. Changes nothing.\n Errors: INVALID_ARGUMENT (an unknown service).\n',
+    (6, 0, 2, 2): ' Returns the status of each service, and why a service does not answer. Changes nothing.\n Errors: FAILED_PRECONDITION (an unknown service).\n',
     (6, 0, 2, 3): " Returns the node's line of `kubectl weave status`, and its problems. Changes nothing.\n",
     (6, 0, 2, 4): ' Asks nodes for their summaries through the mesh. Changes nothing. The stream leaves out a node\n that is unreachable, that is silent for two seconds, or whose name several peers have.\n Errors: UNAVAILABLE (gossip is down).\n',
     (4, 0, 2, 0): ' "namespace/pod", a container, an address, a node, or "outside".\n',

@@ -83,7 +83,7 @@ class DiagnosisServicer:
 
     def GetStatus(self, request, context):
         """Returns the status of each service, and why a service does not answer. Changes nothing.
-        Errors: INVALID_ARGUMENT (an unknown service).
+        Errors: FAILED_PRECONDITION (an unknown service).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -44,7 +44,7 @@ class DiagnosisStub:
     """
     GetStatus: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.GetStatusRequest, _diagnosis_pb2.GetStatusResponse]
     """Returns the status of each service, and why a service does not answer. Changes nothing.
-    Errors: INVALID_ARGUMENT (an unknown service).
+    Errors: FAILED_PRECONDITION (an unknown service).
     """
     GetSummary: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.GetSummaryRequest, _diagnosis_pb2.GetSummaryResponse]
     """Returns the node's line of `kubectl weave status`, and its problems. Changes nothing."""
@@ -68,7 +68,7 @@ class DiagnosisAsyncStub(DiagnosisStub):
     """
     GetStatus: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.GetStatusRequest, _diagnosis_pb2.GetStatusResponse]  # type: ignore[assignment]
     """Returns the status of each service, and why a service does not answer. Changes nothing.
-    Errors: INVALID_ARGUMENT (an unknown service).
+    Errors: FAILED_PRECONDITION (an unknown service).
     """
     GetSummary: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.GetSummaryRequest, _diagnosis_pb2.GetSummaryResponse]  # type: ignore[assignment]
     """Returns the node's line of `kubectl weave status`, and its problems. Changes nothing."""
@@ -107,7 +107,7 @@ class DiagnosisServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_diagnosis_pb2.GetStatusResponse, _abc.Awaitable[_diagnosis_pb2.GetStatusResponse]]:
         """Returns the status of each service, and why a service does not answer. Changes nothing.
-        Errors: INVALID_ARGUMENT (an unknown service).
+        Errors: FAILED_PRECONDITION (an unknown service).
         """
 
     @_abc_1.abstractmethod

@@ -29,6 +29,7 @@ from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 # About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.
 _STEPS = 500_000
 _NAMED_KINDS = 5
+_OWN_NAME = "kubernetes.io/metadata.name"
 _UNREAD = (
     "a name keeps a running connection only if npc has seen its lookup, and it reads none of some "
     "of these pods yet: stage the policy first"
@@ -45,11 +46,23 @@ class Running:
     after: tuple[str, ...]
 
 
+class Change(NamedTuple):
+    """What would happen to one policy: "new", "changed", "unchanged" or "deleted"."""
+
+    policy: PolicyRef
+    kind: str
+    # That of the pods which it selects, before and after. Empty: they may be in any.
+    namespace: str
+
+    def __str__(self) -> str:
+        return f"{self.policy}: {self.kind}"
+
+
 @dataclass(frozen=True, slots=True)
 class Preview:
     """The answer. `policies` says what would happen to each of them."""
 
-    policies: list[str]
+    policies: list[Change]
     notes: list[str]
     outcome: Outcome
     connections: list[Running]
@@ -160,18 +173,35 @@ def _planned(
             yield replace(pod, addresses=tuple(addresses))
 
 
-def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) -> str:
+def _change(policies: dict[PolicyRef, Policy], parsed: Parsed, *, delete: bool) -> Change:
     """Applies or deletes one policy, and says what that is."""
     policy = parsed.policy
     present = policies.pop(policy.ref, None)
     if delete:
         if present is None:
             raise Absent(f"there is no {policy.ref} to delete")
-        return f"{policy.ref}: deleted"
+        return Change(policy.ref, "deleted", _namespace_of(present))
     policies[policy.ref] = policy
     if present is None:
-        return f"{policy.ref}: new"
-    return f"{policy.ref}: {'unchanged' if present == policy else 'changed'}"
+        return Change(policy.ref, "new", _namespace_of(policy))
+    before, after = _namespace_of(present), _namespace_of(policy)
+    kind = "unchanged" if present == policy else "changed"
+    return Change(policy.ref, kind, after if after == before else "")
+
+
+def _namespace_of(policy: Policy) -> str:
+    """The only namespace in which it can select pods. Empty: there may be several."""
+    namespaces = policy.subject.namespaces
+    if isinstance(namespaces, str):
+        return namespaces
+    for each in namespaces.requirements:
+        if (
+            each.key == _OWN_NAME
+            and len(each.values) == 1
+            and each.matches({each.key: min(each.values)})
+        ):
+            return min(each.values)
+    return ""
 
 
 def _losing(worlds: Worlds, cache: Prefix) -> Iterator[str]:

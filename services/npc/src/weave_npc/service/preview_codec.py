@@ -17,7 +17,15 @@ def preview_message(preview: Preview, limit: int, node: str) -> pb.DryRunRespons
     """The answer to a dry run, with at most `limit` differences and as many connections."""
     outcome, running = preview.outcome, preview.connections
     return pb.DryRunResponse(
-        policies=preview.policies,
+        changes=(
+            pb.DryRunResponse.Change(
+                policy=str(each.policy),
+                kind=pb.DryRunResponse.Change.Kind.Value(f"KIND_{each.kind.upper()}"),
+                namespace=each.namespace,
+            )
+            for each in preview.policies
+        ),
+        policies=map(str, preview.policies),
         notes=preview.notes,
         differences=map(_difference_message, outcome.differences[:limit]),
         differences_left_out=max(0, len(outcome.differences) - limit),

@@ -71,7 +71,7 @@ class Access:
     def refusal(self, client: Client, method: Method, *, is_why: bool = False) -> str:
         """Why the client may not make this call. Empty: it may.
 
-        `is_why`: the call only sends a question of `weave why`.
+        `is_why`: the call is a `weave why` without --live.
         """
         if method.is_read_only or self.is_administrator(client) or (is_why and self._answers_why):
             return ""
