@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
@@ -27,6 +28,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     for each in ENDINGS:
         if signal.getsignal(each) is signal.SIG_DFL:
             signal.signal(each, signal.default_int_handler)
+    # For the objects of a large cluster, the search for cycles takes longer than parsing them.
+    gc.set_threshold(1_000_000)
     kubectl = Kubectl(options.kubeconfig, options.context, options.user, options.kubectl_options)
     try:
         if options.command == "cleanup":

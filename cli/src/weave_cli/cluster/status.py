@@ -34,7 +34,8 @@ _COLUMNS = ("NODE", "STATE", "VERSION", "PEERS", "PATHS", "ENCRYPTED")
 NO_ANSWER = "no answer"
 _API_SERVER = "API server"
 # The API server may not reach the kubelet of the node that asks the others.
-_MESH_S = 10
+_MESH_S, _PER_NODE_S = 10, 0.03
+_CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _LIVE_VALUES = {"router": "the value egress", "npc": "the values nameServers and staging"}
 
 
@@ -163,10 +164,13 @@ def _through_the_mesh(agents: Agents) -> dict[str, diagnosis_pb2.Summary]:
             for each in node.diagnosis.ListSummaries(request, timeout=diagnosis.TIMEOUT_S):
                 known[each.node] = each.summary
 
+    # The API server surely reaches the kubelets of the control plane.
+    labels = {n: each["metadata"].get("labels", ()) for n, each in agents.node_objects.items()}
+    near = (n for n in labels if _CONTROL_PLANE in labels[n] and is_ready(agents.pods.get(n, {})))
     # A node that fails here says why when it is asked for itself.
-    for node in agents.candidates()[: len(agents.nodes) > 1]:
+    for node in agents.candidates(*near)[: len(agents.nodes) > 1]:
         with contextlib.suppress(Unusable):
-            agents.ask(node, question, limit_s=_MESH_S)
+            agents.ask(node, question, _MESH_S + _PER_NODE_S * len(agents.nodes))
     return known
 
 

@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from subprocess import PIPE
 from typing import IO, Any, NamedTuple
 
@@ -18,6 +19,7 @@ from weave_cli.carrier.channel import OLDER, Broken, Stream
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import warn
 from weave_cli.console.text import printable
+from weave_cli.sources import raw_lists
 from weave_cli.sources.login import SharedLogin, kubeconfigs, user_of
 from weave_client import Node
 
@@ -94,7 +96,10 @@ class Kubectl:
         """The objects of a kind. None if the cluster does not define it."""
         words = ["get", kind, "--output=json"]
         words.append(f"--namespace={namespace}" if namespace else "--all-namespaces")
-        if chosen := ",".join(filter(None, [name and f"metadata.name={name}", fields])):
+        chosen = ",".join(filter(None, [name and f"metadata.name={name}", fields]))
+        if kind in raw_lists.KINDS and self._launcher.can_ask_raw(_TIMEOUT_S):
+            return raw_lists.read(partial(self._raw, kind), kind, namespace, labels, chosen)
+        if chosen:
             words.append(f"--field-selector={chosen}")
         if labels:
             words.append(f"--selector={labels}")
@@ -151,6 +156,12 @@ class Kubectl:
                     raise Unusable(OLDER) from error
                 cause = ended._replace(err=ended.err.partition(_EXITED)[0]).cause
                 raise Unusable(f"kubectl exec: {cause}") from error
+
+    def _raw(self, kind: str, path: str) -> str:
+        done = self._call(["get", f"--raw={path}"], "", _TIMEOUT_S, None)
+        if done.status:
+            raise Unusable(f"kubectl get {kind}: {done.cause}")
+        return done.out
 
     def _call(
         self, words: Sequence[str], stdin: str, timeout_s: float, on_line: OnLine | None
@@ -213,8 +224,13 @@ class _Launcher:
     def __init__(self, options: Sequence[str]) -> None:
         self._options = options
         self._turn = threading.Lock()
-        self._is_prepared = False
+        self._is_prepared = self._can_ask_raw = False
         self._login: SharedLogin | None = None
+
+    def can_ask_raw(self, timeout_s: float) -> bool:
+        """Whether `kubectl get --raw` reaches the same API server as other calls."""
+        self.log_in(timeout_s)
+        return self._can_ask_raw
 
     def log_in(self, timeout_s: float) -> None:
         """The first call may ask the user, who has no time limit."""
@@ -223,6 +239,8 @@ class _Launcher:
                 return
             self._is_prepared = True
             config = self._output("config", "view", "--raw", "--output=json", timeout_s=timeout_s)
+            chosen = map(self._value, ("context", "cluster", "server"))
+            self._can_ask_raw = raw_lists.is_possible(config, *chosen)
             name, user = user_of(config, self._value("context"), self._value("user"))
             if not user.get("exec"):
                 return

@@ -34,10 +34,15 @@ def ask(
         id=int.from_bytes(os.urandom(8)), method=method, request=request.SerializeToString()
     )
     unasked, waiting, patience_s = iter(peers), set[str](), _SILENCE_S
+    send, payload = node.gossip.Send, question.SerializeToString()
     with _answers(node, question.id) as answers, contextlib.suppress(queue.Empty):
         while True:
             while len(waiting) < _AT_ONCE and (peer := next(unasked, "")):
-                waiting.update([peer] * _send(node, peer, question))
+                message = gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload)
+                # The mesh may have no route to the peer.
+                with contextlib.suppress(NotFound), errors_of("gossip"):
+                    send(message, timeout=ANSWER_TIMEOUT_S)
+                    waiting.add(peer)
             if not waiting:
                 return
             peer, answer = answers.get(timeout=patience_s)
@@ -69,13 +74,3 @@ def _answers(node: Node, wanted: int) -> Iterator[queue.Queue[tuple[str, Answer]
         yield found
     finally:
         stream.cancel()
-
-
-def _send(node: Node, peer: str, question: Question) -> bool:
-    """Returns whether the mesh has a route to the peer."""
-    payload = question.SerializeToString()
-    request = gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload)
-    with contextlib.suppress(NotFound), errors_of("gossip"):
-        node.gossip.Send(request, timeout=ANSWER_TIMEOUT_S)
-        return True
-    return False
