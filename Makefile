@@ -30,7 +30,7 @@ DOCS_TOOLS := .cache/docs-$(firstword $(shell cksum < requirements/docs.txt))
 # The libraries of the page of `weave web`. The lock file pins their versions and hashes.
 FRONT_END := cli/src/weave_cli/web/static/lit-html.js
 
-.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-pods bench-policy bench-encryption bench-sleeve bench-sites sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster test-debian-sites compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
+.PHONY: help setup root system loops build demo-here test-here kind kind-down test-kind test-visitor front-end recording lock proto proto-check lint format test test-system test-cni-kit test-feature test-upgrade test-disturbances test-first-contacts test-workloads test-workloads-debian-kernel test-nightly test-arm64 check demo soak soak-wireguard bench bench-web bench-mesh bench-scale bench-tools bench-pods bench-policy bench-encryption bench-sleeve bench-sites sim sim-paths sim-pods sim-scale sim-ipam model chart chart-test test-debian-kernel test-wireguard test-cgroup-v2 test-debian-cluster test-debian-sites compare-fast-path docs images version release publish e2e e2e-migration e2e-egress e2e-record e2e-kubeadm conformance-policy clean
 
 DAILY := setup check test lint format demo kind test-feature e2e chart docs
 DESCRIBED = sed -n 's/^\([a-z0-9-]*\):.*\#\# /  \1\t/p' $(MAKEFILE_LIST) | expand -t 23
@@ -221,6 +221,10 @@ sim-scale: setup ## Measure meshes of 1,000 peers: SEED=1234 SEEDS=3; COMPILED=1
 bench-scale: system build ## One real agent among 50, 500 and 5,000 simulated nodes; needs root, and Go or KUBE_BIN_DIR; ARGS='50 500'
 	scripts/install-debian-packages cluster
 	$(BIN)/python -m bench.scale $(ARGS)
+
+bench-tools: setup ## Time `kubectl weave` with 3, 50 and 500 simulated nodes; needs Go or KUBE_BIN_DIR; ARGS='--other PYTHON' compares with another build
+	scripts/install-debian-packages cluster
+	$(BIN)/python -m bench.tools $(ARGS)
 
 bench-pods: system build ## Measure the cost of a changed pod for a node and the API server, with each networkPolicy.podSource
 	$(BIN)/python -m bench.pod_sources $(ARGS)

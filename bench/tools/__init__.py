@@ -1,0 +1,1 @@
+"""Times the commands of `kubectl weave` in clusters of simulated nodes."""
