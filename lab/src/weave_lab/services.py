@@ -25,6 +25,7 @@ ROUTER_ID = 56784
 CNI_ID = 56788
 NPC_ID = 56781
 REMOTE_ID = 56791
+DIAGNOSIS_ID = 56792
 SLEEVE_ID = 56793
 # Programs that run inside nodes, and that scripts/install-debian-packages accepts anywhere in PATH.
 _PROGRAMS = (
@@ -101,7 +102,7 @@ REMOTE = Service(
     "remote",
     REMOTE_ID,
     REMOTE_ID,
-    (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID, CNI_ID),
+    (GOSSIP_ID, IPAM_ID, ROUTER_ID, NPC_ID, CNI_ID, DIAGNOSIS_ID),
 )
 # For plain hosts, as root. `engines.isolate` keeps its files inside the node.
 HOST = Service("host", "weave_host", "host", 0, 0)

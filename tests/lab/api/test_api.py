@@ -16,7 +16,9 @@ import pytest
 
 from tests.k8s.go_programs import GoPrograms
 from tests.lab.faults.scene import Scene, Stage, lab_with_npc
+from tests.lab.lab_agents import LabAgents, diagnosing
 from tests.waiting import wait_until
+from weave_cli.cluster.status import summaries
 from weave_lab import LabSpec, Node
 
 # The first run on a machine builds grpcurl.
@@ -40,7 +42,7 @@ def stage() -> Iterator[Stage]:
     """Two nodes with network policies."""
     environment = {"EXPECT_NPC": "true", "WEAVE_POD_SOURCE": "mesh"}
     spec = LabSpec(name="t-api", nodes=2, host="kubernetes", environment=environment)
-    with lab_with_npc(spec) as lab:
+    with lab_with_npc(spec) as lab, diagnosing(lab):
         yield Stage(lab)
 
 
@@ -89,7 +91,8 @@ def solutions() -> Iterator[tuple[str, str, str]]:
             yield section.partition("\n")[0], language, text
 
 
-SOLUTIONS = list(solutions())
+# The nodes of this lab have no problem to print.
+SOLUTIONS = [each for each in solutions() if each[0] != "Read the problems of a node"]
 EXPECTED = {
     "List allocations": r"web-1\b.*\b10\.\d+\.\d+\.\d+",
     "Watch peers": r"n2\b.*\btrue",
@@ -97,6 +100,7 @@ EXPECTED = {
     "Follow connections that policies block": r"default/db-1 .*egress denied",
     "Follow all connections of pods": r"default/db-1\b.*egress denied",
     "Explain a policy": r"egress denied: NetworkPolicy default/a-policy",
+    "Ask why a connection fails": r"VERDICT_FAILS.*egress denied",
     "The Python package": r"^\d{4}$",
 }
 
@@ -133,6 +137,17 @@ def test_solution_prints_what_it_promises(
         return expected.search(shown) is not None
 
     output_of(scene.near, [*command, text], tmp_path, is_done)
+
+
+def test_one_node_brings_the_summaries_of_both(stage: Stage) -> None:
+    agents = LabAgents(stage.lab)
+
+    found = summaries(agents)
+
+    assert agents.asked == ["n1"]
+    assert [(each.reachable_peers, each.paths) for each in found.values()] == [
+        (1, {"vxlan": 1})
+    ] * 2
 
 
 def test_exporter_writes_a_line_for_each_pod(scene: Scene) -> None:
