@@ -130,7 +130,8 @@ def _wait_for_version(cluster, version):
     wait(f"all agents have {version}", lambda: images() == {f"weave-net:{version}"}, 240)
     wait_ready(cluster)
     assert {report(cluster, node)["Version"] for node in cluster.nodes} == {version}
-    assert plugin(cluster, "status")[1].count(f" {version} ") == 3
+    told = f" {version} " if version == VERSION else "its agent is older than this command"
+    assert plugin(cluster, "status")[1].count(told) == 3
 
 
 def _lasting(cluster):
