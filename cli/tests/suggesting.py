@@ -12,10 +12,10 @@ from weave_cli.policies.suggest.suggestion import Wishes, suggest
 from weave_client import Edge, Party, Record
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Pod, PodKey, Protocol
+from weave_policy.network_policy import parse_network_policy
 
 VERSION = "policy.networking.k8s.io/v1beta1"
 NOW = dt.datetime(2027, 1, 5, 12, tzinfo=dt.UTC)

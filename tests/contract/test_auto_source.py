@@ -28,7 +28,6 @@ from weave_model.attachment import AttachmentKey
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_npc.config import Config
-from weave_npc.core.facts import Pod
 from weave_npc.core.pods import directory, watches
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import (
@@ -39,6 +38,7 @@ from weave_npc.pods import (
 )
 from weave_npc.service import turned_off
 from weave_npc.service.cluster import NAMESPACES, NODES
+from weave_policy.facts import Pod
 from weave_runtime.rpc.replication import NPC_AWAY
 from weave_runtime.testing.waiting import eventually
 

@@ -18,10 +18,10 @@ from weave_ipam.testing.service import UNIVERSE, FakeIpam
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.pods.mesh import Mesh
 from weave_npc.pods.publisher import Publisher
+from weave_policy.facts import Pod, PodKey
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing import serving
 from weave_runtime.testing.waiting import eventually

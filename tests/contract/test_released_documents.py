@@ -9,9 +9,9 @@ from weave_ipam.codec.documents import decode_ring
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import Block, Claim, Ended, Epoch, Genesis, Grant, Received, RingDocument
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
+from weave_policy.facts import Pod, PodKey
 from weave_router.core.encryption import Mode, Offer
 from weave_router.core.paths.path_choice import Reach
 from weave_router.core.planner.inputs import Endpoint

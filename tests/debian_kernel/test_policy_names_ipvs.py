@@ -12,14 +12,14 @@ from services.npc.tests.core.test_names_in_the_table import PODS, READING, enfor
 from tests.kernel.namespaces import join, netns
 from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod
 from weave_npc.core.names.reader import Reader
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Action, Direction, Rule
 from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.kernel import answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable
+from weave_policy.facts import Pod
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Action, Direction, Rule
 
 SERVICE, BACKEND, CLIENT = "10.96.0.10", "10.33.0.1", "10.32.0.1"
 

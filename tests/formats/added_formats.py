@@ -17,13 +17,13 @@ from weave_model.prefix import Prefix
 from weave_model.subnets import Origin
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Reading
-from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.core.names.lookups import Allowed, Lookup
 from weave_npc.core.pods.documents import Head
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.kernel.answer_rules import has_own_queue
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods import pod_documents
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Namespace, Pod, PodKey
 
 _CLONE_NEWNET = 0x40000000
 

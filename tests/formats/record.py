@@ -149,8 +149,8 @@ def npc_and_sleeve():
     """What their encoders write for fixed values."""
     from weave_model import wireguard
     from weave_model.attachment import AttachmentKey
-    from weave_npc.core.facts import PodKey
     from weave_npc.pods import admitted
+    from weave_policy.facts import PodKey
 
     addresses = Prefix.parse("10.32.0.2"), Prefix.parse("fd00::2")
     pod = admitted.Admitted(PodKey("shop", "web"), "uid", addresses, {"app": "web"})

@@ -21,12 +21,12 @@ from weave_model.prefix import Prefix
 from weave_model.subnets import subnets_of
 from weave_npc.cluster.node_addresses import NodeAddresses
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node
 from weave_npc.domain_names import times_file
 from weave_npc.pods import marks_file, pod_space
 from weave_npc.record import answer_copies
 from weave_npc.record.checkpoint import Checkpoint
 from weave_npc.record.files import RecordFiles
+from weave_policy.facts import Node
 from weave_router.features.migration import ranges
 from weave_runtime.filesystem import cluster_ranges, conflists, live_settings
 from weave_runtime.filesystem.journal import Journal

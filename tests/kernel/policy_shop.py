@@ -9,11 +9,11 @@ from typing import Any
 from tests.kernel.namespaces import Netns
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Pod, PodKey
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Parsed
 from weave_npc.kernel.table import PolicyTable
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Namespace, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Parsed
 
 DB, WEB, OTHER = "10.1.0.1", "10.1.0.2", "10.1.0.3"
 DB6, WEB6, OTHER6 = "fd01::1", "fd01::2", "fd01::3"

@@ -11,8 +11,8 @@ from tests.kernel.namespaces import Netns, netns
 from tests.migration import stand_in
 from tests.migration.old_host import OldHost
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.table.old_bridge import why_unfiltered
+from weave_policy.facts import Pod, PodKey
 from weave_router.core.old_network import OldNetwork
 from weave_router.core.rules import ruleset
 from weave_router.testing.features import RULES

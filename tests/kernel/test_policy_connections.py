@@ -17,10 +17,10 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_netlink.listener import Listener
 from weave_netlink.socket import NETLINK_NETFILTER
 from weave_nftables.monitor import GROUPS as NFTABLES_GROUPS
-from weave_npc.core.facts import Protocol
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.connections import Alike, Connections, NewConnections
 from weave_npc.kernel.expressions import CUT_LABEL, PROTOCOLS
+from weave_policy.facts import Protocol
 
 pytestmark = pytest.mark.kernel
 

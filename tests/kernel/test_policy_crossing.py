@@ -21,11 +21,11 @@ from tests.sleeve.nodes import encrypting_nodes
 from tests.waiting import wait_until
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Pod, PodKey
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.table import PolicyTable
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Namespace, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 from weave_router.core.planner.peer_path import Path, PathKind
 from weave_router.core.settings import Settings
 from weave_router.core.state import DETOUR_TABLE

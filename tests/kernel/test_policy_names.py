@@ -24,7 +24,6 @@ from tests.waiting import wait_until
 from weave_model.prefix import Prefix
 from weave_netlink.nftables import expression
 from weave_npc.core.enforcement.table import diff
-from weave_npc.core.facts import Pod
 from weave_npc.core.names.lookups import Allowed, Limits, Lookup
 from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.reader import Reader
@@ -32,6 +31,7 @@ from weave_npc.domain_names.answer_listener import AnswerListener
 from weave_npc.kernel import answer_queue, answer_rules
 from weave_npc.kernel.answer_queue import AnswerQueue
 from weave_npc.kernel.table import PolicyTable
+from weave_policy.facts import Pod
 from weave_runtime.rpc.messages import write_address
 from weave_runtime.testing.waiting import eventually
 

@@ -26,11 +26,11 @@ from weave_npc.core.enforcement.compiler import DROPPED
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.rules import rule_text
 from weave_npc.core.enforcement.table import diff
-from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import base, features
 from weave_npc.kernel.table import PolicyTable
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Direction
 
 pytestmark = pytest.mark.kernel
 

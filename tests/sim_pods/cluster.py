@@ -10,9 +10,9 @@ from tests.sim_pods.kubelet import Kubelets
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc.core.facts import Node
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.pods.watches import LARGE, MOST_WATCHED
+from weave_policy.facts import Node
 
 AGENTS = 4
 # Faults begin only in the first part.

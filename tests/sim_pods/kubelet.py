@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod, PodKey
+from weave_policy.facts import Pod, PodKey
 
 # Few names and addresses, so that both are used again.
 NAMES = [PodKey("shop", f"pod-{number}") for number in range(9)]

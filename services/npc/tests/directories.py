@@ -7,7 +7,6 @@ from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node
 from weave_npc.core.pods.addresses import identity
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.documents import Head
@@ -16,6 +15,7 @@ from weave_npc.core.pods.marks import Marks
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.pods.watches import ALL
 from weave_npc.pods import pod_documents
+from weave_policy.facts import Node
 
 NODE = "n1"
 A, B = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")

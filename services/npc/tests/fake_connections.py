@@ -13,15 +13,15 @@ from services.npc.tests.core.clusters import as_flow
 from weave_model.prefix import Prefix
 from weave_netlink.conntrack import Ends, Group
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.flows.drops import Drops
 from weave_npc.flows.flows import Flows
 from weave_npc.kernel.connections import Alike
 from weave_npc.kernel.drop_log import Drop
 from weave_npc.kernel.tally import Counted
+from weave_policy.facts import Namespace, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Direction
 
 DB, WEB, FAR, OUTSIDE = "10.1.0.1", "10.1.0.2", "10.2.0.1", "192.0.2.7"
 ONLY_WEB = {

@@ -14,8 +14,8 @@ from weave_kubernetes.api import ApiClient
 from weave_kubernetes.testing.api_server import FakeApiServer, node
 from weave_kubernetes.testing.fixtures import server
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import PodKey
 from weave_npc.service.cluster import NAMESPACES, NODES
+from weave_policy.facts import PodKey
 from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually
 

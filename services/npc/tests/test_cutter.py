@@ -15,10 +15,10 @@ from tests import large_policies
 from weave_model.prefix import Prefix
 from weave_netlink.conntrack import Ends, Group
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.kernel.connections import Alike
 from weave_npc.table.cutter import Cutter
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 from weave_runtime.testing.lost_errors import lost_errors
 from weave_runtime.testing.waiting import eventually
 

@@ -10,9 +10,9 @@ import yaml
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Namespace, Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.service.connection_ends import answers, read_flow
+from weave_policy.facts import Namespace, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 
 MANUAL = (Path(__file__).parents[3] / "docs" / "network-policy.md").read_text()
 PAGE = MANUAL.partition("## Find a mistake")[2].partition("\n## ")[0]

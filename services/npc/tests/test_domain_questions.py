@@ -12,21 +12,21 @@ from weave_kubernetes.api import ApiAway
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Node, Pod, PodKey
 from weave_npc.core.names.in_use import InUse
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.cluster_policy import API_VERSION, KIND, parse_cluster_policy
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts import staged_destinations
 from weave_npc.core.verdicts.observation import Amount, Observer, Seen, State
 from weave_npc.core.verdicts.staging import Staging, settle
 from weave_npc.domain_names import pod_resolvers
 from weave_npc.flows.drops import Drops
 from weave_npc.kernel.drop_log import Drop
-from weave_npc.policies.manifests import Document, read_manifests
 from weave_npc.policies.preview import preview
 from weave_npc.service.preview_codec import preview_message
 from weave_npc.service.service import NpcService
+from weave_policy.cluster_policy import API_VERSION, KIND, parse_cluster_policy
+from weave_policy.facts import Namespace, Node, Pod, PodKey
+from weave_policy.files.manifests import Document, read_manifests
+from weave_policy.policy import Direction
 
 JOB, JOB6, OTHER, FAR, DNS = "10.1.0.2", "fd00::2", "10.1.0.3", "10.2.0.1", "10.2.0.53"
 SERVER, SERVER6, PRIVATE = "192.0.2.7", "2001:db8::7", "172.16.0.7"

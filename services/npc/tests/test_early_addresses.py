@@ -13,7 +13,7 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc.core.facts import Pod, PodKey
+from weave_policy.facts import Pod, PodKey
 
 ONE, TWO, AT_B = map(Prefix.parse, ("10.32.0.1", "10.32.0.2", "10.40.0.1"))
 

@@ -18,8 +18,8 @@ from services.npc.tests.fake_connections import (
     serving,
 )
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.policy import Direction
 from weave_npc.flows import flow_log
+from weave_policy.policy import Direction
 from weave_runtime.observability.exports import FLOW_LOGGER
 from weave_runtime.observability.logs import fields_of
 from weave_runtime.testing.waiting import in_virtual_time

@@ -23,10 +23,10 @@ from services.npc.tests.fake_connections import (
 from weave_model.errors import Absent, Exhausted, Invalid
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Amount, End, Observed, State
 from weave_npc.flows.flows import Flows, Found, Question
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Direction
 from weave_runtime.testing.waiting import in_virtual_time
 
 __all__ = ["enforcement", "kernel"]

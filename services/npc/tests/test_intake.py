@@ -14,8 +14,8 @@ from weave_model.prefix import Prefix
 from weave_npc.cluster import allowance
 from weave_npc.cluster.policy_objects import network_policies
 from weave_npc.core.enforcement.budget import ELEMENTS, RULES, Cost
-from weave_npc.core.facts import Namespace, Pod, PodKey
 from weave_npc.policies.intake import Intake
+from weave_policy.facts import Namespace, Pod, PodKey
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]

@@ -12,12 +12,12 @@ from services.npc.tests.core.interpreter import carry_out, empty, passes
 from services.npc.tests.directories import NODE, Scene
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.own_pods import stand_in
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.pods import admitted
 from weave_npc.pods.admitted import StoredInterfaces
 from weave_npc.pods.marks_file import MarksFile
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 from weave_runtime.store import open_store
 
 KEY, OTHER_KEY = (AttachmentKey("weave", ContainerId(name), "eth0") for name in ("c1", "c2"))

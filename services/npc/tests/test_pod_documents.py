@@ -12,9 +12,9 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import NamedPort, Pod, PodKey, Protocol
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
+from weave_policy.facts import NamedPort, Pod, PodKey, Protocol
 
 HEAD = Head("n1", 7)
 PEER = PeerName(b"\x02\0\0\0\0\x0a")

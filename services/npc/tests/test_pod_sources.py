@@ -8,11 +8,11 @@ from services.npc.tests.directories import HIGH, LOW, SPREAD_S, A, B, Scene, doc
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_model.ring import OwnedBlock, RingView
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods import watches
 from weave_npc.core.pods.other_pods import PodSource
 from weave_npc.core.pods.watches import ALL, CALM_S, LARGE, MOST_WATCHED
 from weave_npc.pods.marks_file import NAME, MarksFile
+from weave_policy.facts import Pod, PodKey
 
 AT_A, AT_B = Prefix.parse("10.32.0.5"), Prefix.parse("10.40.0.5")
 WEB = Pod(PodKey("shop", "web"), {"app": "web"}, (AT_A,), node="a", uid="u")

@@ -10,10 +10,10 @@ from weave_model.prefix import Family, Prefix
 from weave_model.ring import OwnedBlock, RingView
 from weave_npc.cluster import node_addresses
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_space
 from weave_npc.pods.pod_space import CACHE, PodSpace
+from weave_policy.facts import Node
 
 NODE, HOST = PeerName(b"\x02\0\0\0\0\x0a"), PeerName(b"\x02\0\0\0\0\x0b")
 LOW, HIGH = Prefix.parse("10.32.0.0/13"), Prefix.parse("10.40.0.0/13")

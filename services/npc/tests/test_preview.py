@@ -9,18 +9,18 @@ from typing import Any
 
 import pytest
 
-from services.npc.tests.test_manifests import network, read
+from libs.policy.tests.test_manifests import network, read
 from weave_cli.policies import policy_files
 from weave_model.errors import Absent
 from weave_model.prefix import Prefix
 from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.verdicts import verdict
 from weave_npc.policies import preview
-from weave_npc.policies.manifests import Document, Manifests, read_manifests
 from weave_npc.service import connection_ends
 from weave_npc.service.preview_codec import preview_message
+from weave_policy.facts import Pod, PodKey
+from weave_policy.files.manifests import Document, Manifests, read_manifests
 from weave_runtime.testing.waiting import PATIENCE_S
 
 

@@ -12,12 +12,12 @@ from weave_kubernetes.testing.api_server import FakeApiServer
 from weave_npc.cluster.events import EventWriter
 from weave_npc.cluster.objects import FoundPolicy, PolicyObject
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node, Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.teller import is_teller
 from weave_npc.core.verdicts.staging import Staging
 from weave_npc.policies import problem_events
 from weave_npc.policies.policies import Policies
+from weave_policy.facts import Node, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 

@@ -15,10 +15,10 @@ from weave.gossip.v1 import gossip_pb2
 from weave_model.attachment import AttachmentKey
 from weave_model.errors import NotReady
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
 from weave_npc.pods.publisher import GATHER_S, PAUSE_S, Publisher
+from weave_policy.facts import Pod, PodKey
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.tasks.retried import failures
 from weave_runtime.testing.waiting import eventually, in_virtual_time

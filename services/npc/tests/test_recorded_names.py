@@ -8,11 +8,11 @@ import pytest
 from services.npc.tests.core.test_answers import SYN, answer, datagram, framed, response, segment
 from services.npc.tests.fake_connections import DB, OUTSIDE, WEB, enforcement
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Protocol
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.policy import Names
 from weave_npc.core.record.names import LIMITS, RecordedNames
 from weave_npc.core.record.parties import Ends, Parties
+from weave_policy.facts import Protocol
+from weave_policy.policy import Names
 
 __all__ = ["enforcement"]
 

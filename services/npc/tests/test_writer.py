@@ -17,10 +17,10 @@ from weave_model.prefix import Prefix
 from weave_nftables.monitor import Monitor
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Change, Table
-from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.table.fallback_file import FallbackFile
 from weave_npc.table.writer import Writer
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 from weave_runtime.testing.waiting import eventually
 
 PODS = {name: Prefix.parse(f"10.1.0.{number}") for number, name in enumerate(("a", "b"), 1)}

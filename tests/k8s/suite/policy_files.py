@@ -11,10 +11,10 @@ from weave_cli.console.failure import Unusable
 from weave_cli.policies import policy_files
 from weave_model.errors import Absent, Invalid
 from weave_npc.core.cluster.world import World
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.policies.manifests import Document, read_manifests
 from weave_npc.policies.preview import preview
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.files.manifests import Document, read_manifests
+from weave_policy.network_policy import parse_network_policy
 
 PLAIN = """\
 apiVersion: networking.k8s.io/v1

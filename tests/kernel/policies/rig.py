@@ -15,13 +15,13 @@ from weave_model.attachment import AttachmentKey, ContainerId, Workload
 from weave_model.prefix import Prefix
 from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
-from weave_npc.core.verdicts.staging import ANNOTATION
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.connections import Connections
 from weave_npc.kernel.drop_log import DropLog
 from weave_npc.kernel.lost_ends import LostEnds
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.service.assembly import KernelAccess, PolicyNode
+from weave_policy.policy import ANNOTATION
 from weave_runtime.store import open_store
 
 CORE, NETWORKING = "/api/v1", "/apis/networking.k8s.io/v1"

@@ -13,7 +13,7 @@ from weave_model.attachment import Workload
 from weave_model.errors import Aborted
 from weave_model.prefix import Prefix
 from weave_npc.config import Unknown
-from weave_npc.core.facts import Pod, PodKey
+from weave_policy.facts import Pod, PodKey
 from weave_runtime.store import StoreError
 from weave_runtime.store.sqlite import SqliteBackend
 

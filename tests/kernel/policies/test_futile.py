@@ -10,8 +10,8 @@ from tests.kernel.policies.rig import CLOSED, FROM_WEB, HOST, WEB, admit
 from weave.npc.v1 import npc_pb2
 from weave_npc.core.verdicts.futility import ONLY_HOST_PODS
 from weave_npc.policies import futile
-from weave_npc.policies.manifests import Document
 from weave_npc.service.service import NpcService
+from weave_policy.files.manifests import Document
 from weave_runtime.testing.waiting import eventually
 
 pytestmark = pytest.mark.kernel

@@ -12,9 +12,9 @@ from tests.lab.kubernetes import PODS, Cluster, cluster_with_npc, passes
 from tests.waiting import wait_until
 from weave_lab import Node, Pod
 from weave_model.prefix import Prefix
-from weave_npc.core import facts
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
+from weave_policy import facts
 
 pytestmark = pytest.mark.lab
 

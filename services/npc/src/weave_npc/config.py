@@ -17,8 +17,8 @@ from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
 from weave_npc.core.names.lookups import Limits
 from weave_npc.core.pods.other_pods import PodSource
-from weave_npc.core.policies.policy import normal_name
-from weave_npc.core.verdicts.staging import ANNOTATION, Staging
+from weave_npc.core.verdicts.staging import Staging
+from weave_policy.policy import ANNOTATION, normal_name
 from weave_runtime.configuration.addresses import parse_listener, parse_socket
 from weave_runtime.configuration.option_values import parse_folder
 from weave_runtime.filesystem.live_settings import LiveOptions

@@ -14,10 +14,10 @@ from prometheus_client.registry import Collector
 
 from weave_kubernetes.freshness import Cause
 from weave_npc.core.enforcement.compiler import counter_name
-from weave_npc.core.facts import Protocol
 from weave_npc.core.names.lookups import Limit
-from weave_npc.core.policies.policy import Direction
 from weave_npc.service.assembly import PolicyNode
+from weave_policy.facts import Protocol
+from weave_policy.policy import Direction
 
 if TYPE_CHECKING:
     from weave_npc.domain_names.enforcer import DomainNames

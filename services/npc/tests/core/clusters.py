@@ -9,11 +9,11 @@ from services.npc.tests.core.oracle import Cluster, Raw
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Networks, PolicyRef
 from weave_npc.core.verdicts.verdict import Flow
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Networks, PolicyRef
 
 NAMESPACES = ("a", "b", "c")
 NODES = ("n1", "n2")

@@ -18,7 +18,7 @@ from weave_npc.core.names.messages import Answer, read_answer
 from weave_npc.core.names.pace import Pace
 from weave_npc.core.names.packets import Packet, Stream, read_packet
 from weave_npc.core.names.reader import Reader
-from weave_npc.core.policies.policy import Names
+from weave_policy.policy import Names
 
 NAMES = Names.of(["example.org", "*.example.org", "*.svc.cluster.local"])
 RESOLVER, POD, NEIGHBOUR = map(Prefix.parse, ("10.96.0.10", "10.32.0.2", "10.32.0.3"))

@@ -13,7 +13,7 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.changes.change import Difference, compare
 from weave_npc.core.changes.ends import End
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Protocol
+from weave_policy.facts import Protocol
 
 BATCHES = 5
 CLUSTERS = 10

@@ -10,9 +10,9 @@ from services.npc.tests.core.clusters import as_flow
 from services.npc.tests.core.interpreter import passes
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import NamedPort, Namespace, Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.verdicts.verdict import decide
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import NamedPort, Namespace, Pod, PodKey, Protocol
 
 ALL = {"namespaces": {}}
 DENY = {"action": "Deny", "from": [ALL], "protocols": [{"destinationNamedPort": "gossip"}]}

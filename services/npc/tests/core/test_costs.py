@@ -16,11 +16,11 @@ from tests import large_policies as large
 from weave_model.prefix import Family, Prefix
 from weave_npc.core.enforcement import budget
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Networks
 from weave_npc.core.verdicts.verdict import decide
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import Networks
 
 PODS, LOCAL = 200, 4
 LINEAR = (

@@ -21,8 +21,8 @@ from tests.tiers import all_at_night
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import diff
-from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.policies.network_policy import parse_network_policy
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 
 BATCHES = 10
 CLUSTERS = 200

@@ -8,10 +8,10 @@ import pytest
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Namespace, Node, Pod, PodKey, Protocol
-from weave_npc.core.policies.network_policy import parse_network_policy
 from weave_npc.core.verdicts.explain import flow_text, judgement_text, nearest
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Namespace, Node, Pod, PodKey, Protocol
+from weave_policy.network_policy import parse_network_policy
 
 WEB, DB, OUTSIDE = map(Prefix.parse, ("10.32.0.2", "10.40.0.1", "192.0.2.1"))
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from weave_npc.core.facts import NamedPort, Pod, PodKey, Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.selector import Selector
 from weave_npc.core.verdicts.futility import ONLY_HOST_PODS, Futility
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import NamedPort, Pod, PodKey, Protocol
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.selector import Selector
 
 HTTP = (NamedPort("http", Protocol.TCP, 8080),)
 PODS = [

@@ -7,8 +7,8 @@ import json
 import tracemalloc
 
 from weave_npc.cluster import objects
-from weave_npc.core.labels import PackedLabels
-from weave_npc.core.selector import parse_selector
+from weave_policy.labels import PackedLabels
+from weave_policy.selector import parse_selector
 
 LABELS = {f"key-{number}": f"{number}" * (number % 3) for number in range(5000)}
 

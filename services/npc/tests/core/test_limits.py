@@ -9,11 +9,11 @@ import pytest
 from services.npc.tests.core.clusters import apply, as_flow, events, random_cluster, random_flow
 from services.npc.tests.core.oracle import Cluster
 from weave_npc.core.cluster.world import World
-from weave_npc.core.policies import limits
-from weave_npc.core.policies.limits import Quotas, Weight
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.core.verdicts.verdict import decide
+from weave_policy import limits
+from weave_policy.limits import Quotas, Weight
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import PolicyRef
 
 
 def weight(name, size, namespace="t", created=""):

@@ -4,8 +4,8 @@ import pytest
 
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Allowed, Asker, Limit, Limits, Lookup, Lookups
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.policy import Action, Names, Rule
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.policy import Action, Names, Rule
 
 ORG = Names.of(["example.org", "*.example.org"])
 POD, POD6, NEIGHBOUR = map(Prefix.parse, ("10.32.0.2/32", "fd00::2/128", "10.32.0.3/32"))

@@ -11,10 +11,10 @@ from services.npc.tests.core.interpreter import carry_out, empty, passes
 from weave_model.prefix import Prefix
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.table import Reading
-from weave_npc.core.facts import Namespace, Pod, PodKey, Protocol
 from weave_npc.core.names.lookups import Limits
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Namespace, Pod, PodKey, Protocol
 
 LISTS = ["a.org"], ["*.a.org"], ["a.org", "b.org"], []
 NAMES = "a.org", "x.a.org", "b.org", "c.org", "y" * 130 + ".a.org", "z" + "y" * 130 + ".a.org"

@@ -16,7 +16,7 @@ from weave_model.prefix import Prefix
 from weave_npc.core.names.in_use import PATIENCE_S, InUse, Use
 from weave_npc.core.names.lookups import Allowed, Asker, Lookup, Lookups, shortened
 from weave_npc.core.names.messages import read_answer
-from weave_npc.core.policies.policy import Names
+from weave_policy.policy import Names
 
 LOOKUP = Lookup(POD, "example.org", SERVER)
 STRANGER = Prefix.parse("10.32.0.9")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Node, Pod, PodKey, Protocol
 from weave_npc.core.verdicts.namespace_pairs import MAX_PAIRS, OTHERS, NamespacePairs, Pair
 from weave_npc.core.verdicts.verdict import Flow
+from weave_policy.facts import Node, Pod, PodKey, Protocol
 
 NODE, OUTSIDE = Prefix.parse("192.0.2.9"), Prefix.parse("203.0.113.1")
 NAMESPACES = MAX_PAIRS + 5

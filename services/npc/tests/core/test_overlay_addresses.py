@@ -9,16 +9,16 @@ import pytest
 
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from weave_model.prefix import Prefix
-from weave_npc.core import spans
 from weave_npc.core.changes.change import compare
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Namespace, Node, Pod, PodKey
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.networks import Networks, position
 from weave_npc.core.verdicts.verdict import Flow, decide
 from weave_npc.service.connection_ends import answers
+from weave_policy import spans
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Namespace, Node, Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.networks import Networks, position
 
 ADDRESSES = {
     "all": ("0.0.0.0/0", "::/0"),

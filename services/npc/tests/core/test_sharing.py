@@ -3,8 +3,8 @@
 import weakref
 
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey
-from weave_npc.core.sharing import shared
+from weave_policy.facts import Pod, PodKey
+from weave_policy.sharing import shared
 
 
 def test_small_cluster_forgets_the_parts_of_deleted_pods():

@@ -11,9 +11,9 @@ from services.npc.tests.core.clusters import apply, as_flow, events, random_clus
 from services.npc.tests.core.interpreter import carry_out, empty, passes
 from services.npc.tests.core.oracle import Cluster, allows
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.policy import Parsed, PodGroup, Policy, PolicyRef, Tier
-from weave_npc.core.selector import EVERYTHING
 from weave_npc.core.verdicts.staging import Staging, settle, would_block
+from weave_policy.policy import Parsed, PodGroup, Policy, PolicyRef, Tier
+from weave_policy.selector import EVERYTHING
 
 CLUSTERS = 300
 FLOWS = 10

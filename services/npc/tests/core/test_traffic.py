@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from weave_npc.core.changes.traffic import Span, spans, traffic_text
-from weave_npc.core.facts import Protocol
+from weave_policy.facts import Protocol
 
 TCP, UDP = Protocol.TCP, Protocol.UDP
 

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Pod
 
 # So much of each piece of work does not count. An ordinary verdict or policy takes far less.
 _FREE_S = 0.002

@@ -11,7 +11,7 @@ from hashlib import blake2b
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_npc.cluster.objects import PolicyObject
-from weave_npc.core.policies import cluster_policy, network_policy
+from weave_policy import cluster_policy, network_policy
 from weave_runtime.observability.logs import once_per
 from weave_runtime.tasks.retried import Retried
 

@@ -29,8 +29,8 @@ from weave_model.ring import RingView
 from weave_npc.cluster.objects import hosts
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Node
 from weave_npc.kernel.host_addresses import host_addresses
+from weave_policy.facts import Node
 from weave_runtime.filesystem.files import replace_file
 from weave_runtime.rpc.client import State, connect, follow
 from weave_runtime.rpc.messages import read_ring, write_address

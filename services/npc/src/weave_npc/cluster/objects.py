@@ -20,9 +20,9 @@ from weave_kubernetes.taints import is_not_ready
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
-from weave_npc.core.policies.policy import Parsed, PolicyRef
-from weave_npc.core.sharing import shared, shared_labels
+from weave_policy.facts import NamedPort, Namespace, Node, Pod, PodKey, Protocol
+from weave_policy.policy import Parsed, PolicyRef
+from weave_policy.sharing import shared, shared_labels
 from weave_runtime.network.http_client import HttpError
 from weave_runtime.rpc.messages import read_address
 

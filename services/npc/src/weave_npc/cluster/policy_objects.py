@@ -10,10 +10,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from weave_npc.cluster.objects import FoundPolicy, ObjectCodec, PolicyObject
-from weave_npc.core.policies import cluster_policy, network_policy
-from weave_npc.core.policies.limits import Weight
-from weave_npc.core.policies.policy import Parsed, PolicyRef, refused
-from weave_npc.core.verdicts.staging import ANNOTATION
+from weave_policy import cluster_policy, network_policy
+from weave_policy.limits import Weight
+from weave_policy.policy import ANNOTATION, Parsed, PolicyRef, refused
 
 _PARSERS: dict[str, Callable[[dict[str, Any]], Parsed]] = {
     network_policy.KIND: network_policy.parse_network_policy,

@@ -7,5 +7,4 @@
 | `verdicts`    | whether a connection is allowed, and which rule decides             |
 | `cluster`     | which pods each selector matches, kept up to date event by event    |
 | `names`       | which addresses the pods of this node got for domain names          |
-| `policies`    | how the objects of Kubernetes are read: policies of both kinds      |
 """

@@ -13,7 +13,7 @@ import msgspec
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
 from weave_model.prefix import Prefix
 from weave_npc.cluster.objects import Metadata, ObjectCodec, hosts
-from weave_npc.core.facts import PodKey
+from weave_policy.facts import PodKey
 
 # The agent has the DNS policy `Default`, too.
 _OF_NODE = Path("/etc/resolv.conf")

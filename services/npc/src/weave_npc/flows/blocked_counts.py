@@ -8,13 +8,13 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager
 
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.namespace_pairs import OTHERS, NamespacePairs
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop
 from weave_npc.kernel.tally import Counted
+from weave_policy.facts import Protocol
+from weave_policy.policy import Direction
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within
 

@@ -16,7 +16,6 @@ from functools import partial
 from weave_model.groups import is_group
 from weave_npc.cluster.allowance import Allowance
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.policy import Direction, PolicyRef
 from weave_npc.core.verdicts import explain
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.core.verdicts.staging import would_block
@@ -24,6 +23,7 @@ from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
 from weave_npc.flows.blocked_counts import BlockedCounts
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop, DropLog, Lost
+from weave_policy.policy import Direction, PolicyRef
 from weave_runtime.tasks.readers import keep_reading
 
 # A watcher that does not read loses the oldest.

@@ -18,11 +18,11 @@ from weave_model.errors import Absent, Exhausted, Invalid
 from weave_model.prefix import Prefix
 from weave_npc.cluster.service_names import ServiceNames
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.verdicts.observation import Amount, Observed, Observer, Place, Seen, State
 from weave_npc.flows.blocked_counts import Watched
 from weave_npc.flows.drops import Blocked, Drops
 from weave_npc.kernel.connections import Alike, NewConnections
+from weave_policy.facts import Pod, PodKey
 
 GATHER_S = 1.0
 _LISTED = 1000

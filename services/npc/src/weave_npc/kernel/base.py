@@ -27,9 +27,9 @@ from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import DROPPED, JUDGED, STAGED
 from weave_npc.core.enforcement.local_pods import FROM, TO, TO_NODE, protected_set
 from weave_npc.core.enforcement.rules import End, MidStream
-from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import blocked, crossing, expressions, lost_rules, seal
 from weave_npc.kernel.expressions import ADDRESS
+from weave_policy.policy import Direction
 
 CUT, _LABELLED = "cut", "labelled"
 COUNTERS = frozenset({CUT, lost_rules.RESET, *DROPPED.values()})

@@ -16,12 +16,12 @@ from weave_netlink.policy_table import TABLE
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.rules import End, MidStream
-from weave_npc.core.facts import Protocol
 from weave_npc.core.growth import Growth
-from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
 from weave_npc.kernel.tally import ROOMY, SWEEP_S, Counted, Tally, asked
+from weave_policy.facts import Protocol
+from weave_policy.policy import Direction
 from weave_runtime.tasks.cancelling import in_thread
 
 _TALLIES = {direction: Tally(f"blocked-{direction}") for direction in Direction}

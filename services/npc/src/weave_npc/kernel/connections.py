@@ -19,7 +19,6 @@ from weave_netlink.nftables import Messages
 from weave_netlink.socket import NETLINK_NETFILTER, NetlinkError, NetlinkSocket
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.observation import Place
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.expressions import (
@@ -29,6 +28,7 @@ from weave_npc.kernel.expressions import (
     SEALED_LABEL,
     label_bits,
 )
+from weave_policy.policy import Direction
 
 _PROTOCOL_NAMES = {number: protocol for protocol, number in PROTOCOLS.items()}
 _CUT, _JUDGED = label_bits(CUT_LABEL), label_bits(*JUDGED_LABELS.values(), SEALED_LABEL)

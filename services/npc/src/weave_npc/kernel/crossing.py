@@ -20,9 +20,9 @@ from weave_netlink.nftables import Code, big, decide, expression
 from weave_netlink.wire import attribute
 from weave_npc.core.enforcement.local_pods import SELECTED
 from weave_npc.core.enforcement.rules import End
-from weave_npc.core.facts import Protocol
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import compare, has_bits, label_bits, masked, meta, payload
+from weave_policy.facts import Protocol
 
 _JUDGE, _CROSSED = "crossing", "crossed"
 _NOTE, _ANSWERED, _TURN, _TO_TUNNEL = "unsettled", "answered", "turned", "opening"

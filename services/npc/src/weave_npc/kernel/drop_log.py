@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack
 from weave_npc.core.enforcement.compiler import STAGED
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.verdict import Flow
 from weave_npc.kernel.base import LOG_GROUP
 from weave_npc.kernel.expressions import PROTOCOLS
 from weave_npc.kernel.lost_rules import HELD, RESET
 from weave_npc.kernel.packet_log import PacketLog
+from weave_policy.policy import Direction
 
 _COPIED_BYTES, _GATHER_S = 96, 0.1
 # The headers of IPv6 that the kernel skips to find the protocol (RFC 8200).

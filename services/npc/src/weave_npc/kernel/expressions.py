@@ -32,8 +32,8 @@ from weave_npc.core.enforcement.rules import (
     ToThisNode,
 )
 from weave_npc.core.enforcement.sets import NamedSet
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.policy import Direction
+from weave_policy.facts import Protocol
+from weave_policy.policy import Direction
 
 ADDRESS = {Family.IPV4: Type.IPV4, Family.IPV6: Type.IPV6}
 # IANA protocol numbers.

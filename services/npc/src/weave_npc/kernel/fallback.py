@@ -15,9 +15,9 @@ from weave_netlink.policy_table import FALLBACK, TABLE
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.local_pods import FROM, TO, TO_NODE, Protected
 from weave_npc.core.enforcement.rules import End, MidStream
-from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import base, elements, expressions
 from weave_npc.kernel.base import BaseChain
+from weave_policy.policy import Direction
 
 _KNOWN, _REPLIES, _INPUT = (f"{FALLBACK}-{name}" for name in ("known", "replies", "input"))
 _DROP, _ACCEPT = decide(Code.DROP), decide(Code.ACCEPT)

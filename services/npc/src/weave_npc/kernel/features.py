@@ -14,10 +14,10 @@ from weave_netlink.nftables import Kind, Messages, SetFlag
 from weave_netlink.socket import NetlinkError
 from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
-from weave_npc.core.policies.policy import Direction
 from weave_npc.kernel import expressions
 from weave_npc.kernel.base import LOG_GROUP
 from weave_npc.kernel.expressions import ADDRESS
+from weave_policy.policy import Direction
 
 TABLE = "weave-npc-question"
 _CHAIN, _SET, _COUNTER = "chain", "set", "counter"

@@ -35,10 +35,10 @@ from weave_netlink.wire import Request
 from weave_npc.core.enforcement.compiler import LOST
 from weave_npc.core.enforcement.local_pods import SELECTED, SELF, TO_NODE, protected_set
 from weave_npc.core.enforcement.rules import End, MidStream
-from weave_npc.core.facts import Protocol
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
 from weave_npc.kernel.tally import ROOMY, SWEEP_S
+from weave_policy.facts import Protocol
 
 # The prefixes of the two kinds of reports. The second also names a counter.
 HELD, RESET = "held", "resets"

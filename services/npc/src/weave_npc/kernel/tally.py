@@ -26,10 +26,10 @@ from weave_netlink.nftables import Code, Messages, SetFlag, Type, big, decide, e
 from weave_netlink.socket import NetlinkSocket
 from weave_netlink.wire import Request
 from weave_npc.core.enforcement.rules import End
-from weave_npc.core.facts import Protocol
 from weave_npc.core.growth import LIFE_S, Growth, Reading
 from weave_npc.kernel import expressions
 from weave_npc.kernel.expressions import ADDRESS, PROTOCOLS
+from weave_policy.facts import Protocol
 
 _COUNTS, _GRANTED, _RATES, _BEYOND = "counts", "granted", "rates", "beyond"
 _GRANTED_S, _KEYS_PER_S, _KEY_BURST = 120, 10, 1000

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from weave_model.attachment import AttachmentKey, ContainerId
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import PodKey
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.interfaces import Admitted
-from weave_npc.core.sharing import shared_labels
+from weave_policy.facts import PodKey
+from weave_policy.sharing import shared_labels
 from weave_runtime.lifecycle.boot import current_boot_id
 from weave_runtime.store import Format, Store, unreadable
 from weave_runtime.tasks.retried import Retried

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from weave_kubernetes.api import ApiClient, WatchEvent, with_query
 from weave_kubernetes.freshness import CheckedFollower
 from weave_npc.cluster import objects
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.directory import PodDirectory
+from weave_policy.facts import Pod, PodKey
 from weave_runtime.tasks.cancelling import cancel_until_done
 
 PODS = "/api/v1/pods"

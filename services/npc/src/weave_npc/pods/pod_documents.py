@@ -14,11 +14,11 @@ from weave.npc.v1 import documents_pb2 as pb
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix, address_from_bytes
-from weave_npc.core.facts import Labels, NamedPort, Pod, PodKey, Protocol
 from weave_npc.core.pods.addresses import checksum
 from weave_npc.core.pods.documents import Head, Listing
 from weave_npc.core.pods.marks import Addresses
-from weave_npc.core.sharing import shared_labels
+from weave_policy.facts import Labels, NamedPort, Pod, PodKey, Protocol
+from weave_policy.sharing import shared_labels
 
 # A node with 250 pods writes 11 KiB. Gossip has 64 MiB for the large documents of all peers.
 MAX_DOCUMENT_BYTES = 64 << 10

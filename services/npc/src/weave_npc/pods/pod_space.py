@@ -18,7 +18,7 @@ import msgspec
 from weave_model.prefix import Family, Prefix, subtract
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.pods.documents import Documents
-from weave_npc.core.policies.policy import Networks
+from weave_policy.policy import Networks
 from weave_runtime.filesystem.files import replace_file
 from weave_runtime.tasks.cancelling import in_thread
 from weave_runtime.tasks.retried import Retried

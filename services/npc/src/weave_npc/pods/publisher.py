@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Pod
 from weave_npc.core.pods.directory import PodDirectory
 from weave_npc.core.pods.documents import Head
 from weave_npc.pods import pod_documents
+from weave_policy.facts import Pod
 from weave_runtime.rpc.replication import PODS_TOPIC, REPEAT_S, OwnDocument
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within

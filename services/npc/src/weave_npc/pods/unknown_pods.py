@@ -9,11 +9,11 @@ from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Aborted, NotReady
 from weave_npc.config import Unknown
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.interfaces import Admitted
 from weave_npc.core.pods.marks import Addresses
 from weave_npc.core.pods.own_pods import OwnPods, stand_in
 from weave_npc.pods.api_watches import ApiWatches
+from weave_policy.facts import Pod, PodKey
 
 log = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ from weave_kubernetes.follower import Listener
 from weave_kubernetes.freshness import CheckedFollower, Lapse
 from weave_kubernetes.mirror import Mirror
 from weave_npc.cluster.policy_objects import PackedPolicy, cluster_policies
-from weave_npc.core.policies.cluster_policy import API_VERSIONS, GROUP, KIND
+from weave_policy.cluster_policy import API_VERSIONS, GROUP, KIND
 from weave_runtime.tasks.backoff import Backoff
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.tasks.retried import Retried

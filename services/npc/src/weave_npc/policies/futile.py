@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable
 from itertools import takewhile
 
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.core.verdicts.futility import Futility
 from weave_npc.policies.policies import Policies
+from weave_policy.facts import Pod
+from weave_policy.policy import PolicyRef
 from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 
 # A finding counts when two looks have it, because the pods of an application come one by one.

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable
 from weave_npc.cluster.allowance import Allowance
 from weave_npc.cluster.policy_objects import PackedPolicy
 from weave_npc.core.enforcement.budget import Cost
-from weave_npc.core.policies.limits import Quotas
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.policies.policies import Policies
+from weave_policy.limits import Quotas
+from weave_policy.policy import PolicyRef
 
 # For reading and writing the changes of a namespace. Reading 2 MiB takes half a second.
 _SHARE_OF_TIME = 0.25

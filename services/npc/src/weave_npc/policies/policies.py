@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from weave_npc.cluster.objects import FoundPolicy, PolicyObject
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.core.verdicts.staging import Staging, settle
+from weave_policy.policy import PolicyRef
 
 # Otherwise one tenant could make the status too large to send.
 LISTED_OF_A_NAMESPACE, _TEXTS_OF_A_POLICY = 20, 10

@@ -15,15 +15,15 @@ from weave_npc.core.changes.change import Outcome, compare
 from weave_npc.core.changes.ends import End, ends_text
 from weave_npc.core.changes.sides import VerdictChange, Worlds
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Node, Pod, Protocol
-from weave_npc.core.policies.policy import Parsed, Policy, PolicyRef
 from weave_npc.core.verdicts.explain import flow_text, judgement_text
 from weave_npc.core.verdicts.futility import ONLY_HOST_PODS, Futility
 from weave_npc.core.verdicts.regions import spare_addresses
 from weave_npc.core.verdicts.resolvers import DNS_PORT
 from weave_npc.core.verdicts.verdict import Flow, Judgement, Reason, decide, domains_of
 from weave_npc.kernel.connections import Alike
-from weave_npc.policies.manifests import Manifests
+from weave_policy.facts import Node, Pod, Protocol
+from weave_policy.files.manifests import Manifests
+from weave_policy.policy import Parsed, Policy, PolicyRef
 from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 
 # About 10 s on one CPU. A change for 5,000 pods and 1,000 policies takes a tenth.

@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 from weave_npc.cluster.events import EventWriter, Notice
 from weave_npc.core.cluster.world import World
-from weave_npc.core.policies.policy import REFUSED, PolicyRef
 from weave_npc.core.teller import is_teller
 from weave_npc.policies.policies import Policies, Problem
+from weave_policy.policy import REFUSED, PolicyRef
 
 REASON = "WeavePolicyProblem"
 # Where any node may be the only one to know, all nodes together make about ten requests a second.

@@ -6,9 +6,9 @@ import asyncio
 import time
 
 from weave_npc.cluster.events import EventWriter, Notice
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.flows.drops import Drops
 from weave_npc.policies.policies import Policies
+from weave_policy.policy import PolicyRef
 
 REASON = "WeavePolicyWouldBlock"
 # The first connections of a policy are reported soon.

@@ -11,9 +11,9 @@ from http import HTTPStatus
 
 from weave_kubernetes.api import ApiClient, ApiRefused
 from weave_npc.cluster.objects import PolicyObject, any_objects
-from weave_npc.core.policies.cluster_policy import API_VERSION, API_VERSIONS, KIND
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.policies.policies import Policies, Problem
+from weave_policy.cluster_policy import API_VERSION, API_VERSIONS, KIND
+from weave_policy.policy import PolicyRef
 from weave_runtime.tasks.retried import Retried
 
 GROUP = "/apis/policy.networking.k8s.io"

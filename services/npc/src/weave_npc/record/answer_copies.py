@@ -14,12 +14,12 @@ from weave_model.prefix import Prefix
 from weave_npc.cluster.name_servers import NameServers
 from weave_npc.config import Config
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod
 from weave_npc.core.names.lookups import Allowed
 from weave_npc.core.names.packets import read_packet
 from weave_npc.core.record.names import Learned, RecordedNames
 from weave_npc.kernel.packet_log import PacketLog
 from weave_npc.record.answer_rules import COPIED_BYTES, LOG_GROUP
+from weave_policy.facts import Pod
 from weave_runtime.filesystem.journal import Journal
 from weave_runtime.tasks.retried import Retried
 

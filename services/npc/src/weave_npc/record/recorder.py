@@ -17,7 +17,6 @@ from weave_nftables.keeper import Keeper
 from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import Pod
 from weave_npc.core.growth import LIFE_S, Growth
 from weave_npc.core.record.edges import Counts, Edge
 from weave_npc.core.record.parties import Ends, Parties
@@ -29,6 +28,7 @@ from weave_npc.record.files import RecordFiles
 from weave_npc.record.table import TABLE, Counters, RecordTable
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.writer import Writer
+from weave_policy.facts import Pod
 from weave_runtime.tasks.cancelling import in_thread, uninterrupted
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within

@@ -22,13 +22,13 @@ from weave_netlink.transactions import TransactionSocket
 from weave_netlink.wire import Request
 from weave_nftables.snapshot import snapshot
 from weave_npc.core.enforcement.rules import End
-from weave_npc.core.facts import Protocol
 from weave_npc.core.growth import Growth
 from weave_npc.kernel import base, blocked, expressions
 from weave_npc.kernel.base import BaseChain
 from weave_npc.kernel.expressions import PROTOCOLS, RECORDED_LABEL
 from weave_npc.kernel.tally import Counted, Tally
 from weave_npc.record import answer_rules
+from weave_policy.facts import Protocol
 
 TABLE = "weave-record"
 # Of the pods of this node as clients, and as servers. So no flood from outside fills the first.

@@ -44,8 +44,8 @@ from weave_runtime.store import Store
 
 if TYPE_CHECKING:
     from weave_npc.domain_names.enforcer import DomainNames
-    from weave_npc.policies.manifests import Document
     from weave_npc.policies.preview import Preview
+    from weave_policy.files.manifests import Document
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,8 +195,8 @@ class PolicyNode:
     ) -> Preview:
         """What policies from a file would change. Raises Invalid, Absent and NotReady."""
         from weave_npc.domain_names.pod_resolvers import caches
-        from weave_npc.policies.manifests import read_manifests
         from weave_npc.policies.preview import OnHost, preview
+        from weave_policy.files.manifests import read_manifests
         from weave_runtime.tasks.cancelling import in_thread
 
         self.require_policies()

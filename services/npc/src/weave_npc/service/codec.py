@@ -7,11 +7,11 @@ from weave_kubernetes.freshness import Lapse
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
-from weave_npc.core.policies.policy import Policy
 from weave_npc.core.verdicts.observation import End, Observed, State
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.flows.drops import Blocked
 from weave_npc.service.connection_ends import Answer
+from weave_policy.policy import Policy
 from weave_runtime.rpc.messages import (
     read_all,
     read_host,

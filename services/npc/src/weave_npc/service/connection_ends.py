@@ -8,9 +8,9 @@ from weave_model.domain import as_domain
 from weave_model.errors import Absent, Invalid
 from weave_model.prefix import Family, Prefix, parse_address
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey, Protocol
 from weave_npc.core.verdicts import explain
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Pod, PodKey, Protocol
 
 OUTSIDE = "outside"
 # RFC 5737 and RFC 3849: no host has these.

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave_model.problem import Problem, Severity
-from weave_npc.core.policies.policy import REFUSED
+from weave_policy.policy import REFUSED
 from weave_runtime.problems.problem_list import WAIT, failing, set_aside
 
 SERVICE = "npc"

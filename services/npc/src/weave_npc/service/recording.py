@@ -15,10 +15,10 @@ from weave_model.prefix import Prefix
 from weave_nftables.monitor import Monitor
 from weave_npc.config import Config
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.policies.policy import Policy
 from weave_npc.service.chart_values import ChartValues
 from weave_npc.table.cutter import Cutter
 from weave_npc.table.writer import Writer
+from weave_policy.policy import Policy
 from weave_runtime.rpc.messages import write_time
 from weave_runtime.tasks.cancelling import in_thread_until_cancelled
 

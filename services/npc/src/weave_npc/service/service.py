@@ -128,8 +128,8 @@ class NpcService(NpcServicer):
 
     async def DryRun(self, request: pb.DryRunRequest, context: Any) -> pb.DryRunResponse:
         # Dry runs are rare, and their modules need memory.
-        from weave_npc.policies.manifests import Document
         from weave_npc.service.preview_codec import preview_message
+        from weave_policy.files.manifests import Document
 
         documents = [Document(each.place, each.object) for each in request.documents]
         namespace = request.namespace or "default"

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.enforcement.rules import Chain
-from weave_npc.core.policies.policy import PolicyRef
 from weave_npc.table.table_thread import TableThread
+from weave_policy.policy import PolicyRef
 
 
 class Culprits:

@@ -7,7 +7,7 @@ import time
 
 from weave_npc.cluster.events import EventWriter, Notice
 from weave_npc.cluster.objects import PolicyObject
-from weave_npc.core.policies.policy import PolicyRef
+from weave_policy.policy import PolicyRef
 
 REASON = "WeavePolicyGap"
 

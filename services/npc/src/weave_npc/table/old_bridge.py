@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
 from weave_model.prefix import Family, Prefix, overlap
-from weave_npc.core.facts import Pod
+from weave_policy.facts import Pod
 from weave_runtime.tasks.pulse import pulse
 from weave_runtime.tasks.retried import Retried
 

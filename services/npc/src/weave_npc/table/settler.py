@@ -11,7 +11,6 @@ from typing import Protocol
 from weave_model.prefix import Prefix
 from weave_netlink.conntrack import Direction
 from weave_npc.cluster.allowance import Allowance
-from weave_npc.core import facts
 from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.verdicts.roles import Party, is_client
 from weave_npc.core.verdicts.verdict import Flow
@@ -20,6 +19,7 @@ from weave_npc.kernel.drop_log import Lost, opened_by
 from weave_npc.kernel.expressions import PROTOCOLS
 from weave_npc.kernel.lost_ends import LostEnds, Place
 from weave_npc.table.writer import Writer
+from weave_policy import facts
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from weave_npc.core.changes.traffic import Span
-from weave_npc.core.policies.policy import Direction, Policy, PortRange, Tier
 from weave_npc.core.verdicts.verdict import Judgement, Reason
+from weave_policy.policy import Direction, Policy, PortRange, Tier
 
 
 class ByPort:

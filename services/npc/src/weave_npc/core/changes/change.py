@@ -19,7 +19,7 @@ from weave_model.prefix import Family
 from weave_npc.core.changes.ends import End, Ends
 from weave_npc.core.changes.sides import Answers, Side, VerdictChange, View, Worlds, rules, sides
 from weave_npc.core.changes.traffic import Span, joined, spans
-from weave_npc.core.policies.policy import Direction, Peer
+from weave_policy.policy import Direction, Peer
 
 # Sets of `Ends`: the connections from each source to each destination.
 _Rectangle = tuple[int, int]

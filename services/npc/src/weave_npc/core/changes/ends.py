@@ -12,11 +12,11 @@ from operator import or_
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.cluster.groups import PodMasks
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import NamedPort, Pod, PodKey
-from weave_npc.core.policies.policy import Names, Networks, Nodes, Peer, PodGroup, pod_groups
 from weave_npc.core.verdicts.regions import blocks_text, free_address, regions
+from weave_policy.facts import NamedPort, Pod, PodKey
+from weave_policy.groups import PodMasks
+from weave_policy.policy import Names, Networks, Nodes, Peer, PodGroup, pod_groups
 
 # RFC 5737 and RFC 3849: no host has these.
 OUTSIDE = {Family.IPV4: Prefix.parse("198.51.100.1"), Family.IPV6: Prefix.parse("2001:db8::1")}

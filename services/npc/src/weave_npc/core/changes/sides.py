@@ -18,9 +18,9 @@ from weave_npc.core.changes.by_port import ByPort
 from weave_npc.core.changes.ends import Ends
 from weave_npc.core.changes.traffic import Edges, Span, edges, named_ports
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import NamedPort, Pod
-from weave_npc.core.policies.policy import Direction, Policy, PortName, Rule
 from weave_npc.core.verdicts.verdict import Flow, Judgement, judge_by
+from weave_policy.facts import NamedPort, Pod
+from weave_policy.policy import Direction, Policy, PortName, Rule
 
 Worlds = tuple[World, World]
 

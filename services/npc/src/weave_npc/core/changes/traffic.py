@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.policies.policy import PortName, PortRange, Rule
+from weave_policy.facts import Pod, Protocol
+from weave_policy.policy import PortName, PortRange, Rule
 
 LAST_PORT = 0xFFFF
 _NAMED_SPANS = 30

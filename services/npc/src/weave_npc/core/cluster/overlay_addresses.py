@@ -17,10 +17,10 @@ from itertools import chain
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix
-from weave_npc.core import spans
-from weave_npc.core.facts import Node
-from weave_npc.core.policies.networks import Networks, position
-from weave_npc.core.spans import Edges
+from weave_policy import spans
+from weave_policy.facts import Node
+from weave_policy.networks import Networks, position
+from weave_policy.spans import Edges
 
 
 class _Sorted(NamedTuple):

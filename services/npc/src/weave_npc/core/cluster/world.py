@@ -6,18 +6,18 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Self
 
 from weave_model.prefix import Prefix
-from weave_npc.core.cluster.groups import GroupIndex, PodMasks, is_member
 from weave_npc.core.cluster.overlay_addresses import OverlayAddresses
-from weave_npc.core.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
 from weave_npc.core.names.lookups import Allowed, Lookups
-from weave_npc.core.policies.policy import (
+from weave_policy.facts import ISOLATED, OPEN, Labels, Namespace, Node, Pod, PodKey
+from weave_policy.groups import GroupIndex, PodMasks, is_member
+from weave_policy.policy import (
     Direction,
     Networks,
     PodGroup,
     Policy,
     PolicyRef,
 )
-from weave_npc.core.sharing import trim
+from weave_policy.sharing import trim
 
 
 class World:

@@ -15,8 +15,8 @@ from weave_npc.core.enforcement.members import sizes
 from weave_npc.core.enforcement.rules import sets_of
 from weave_npc.core.enforcement.selection import Selection
 from weave_npc.core.enforcement.sets import NamedSet
-from weave_npc.core.policies.limits import bulk
-from weave_npc.core.policies.policy import Age, Direction, Policy, PolicyRef
+from weave_policy.limits import bulk
+from weave_policy.policy import Age, Direction, Policy, PolicyRef
 
 # At the start of each pod, Linux 6.1 checks the rules of each pod of the node again.
 RULES = 50_000

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.selection import Selection
-from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PolicyRef
+from weave_policy.policy import Direction, PodGroup, Policy, PolicyRef
 
 _POLICIES_OF_A_BUNDLE = 64
 

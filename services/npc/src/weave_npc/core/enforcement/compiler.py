@@ -46,8 +46,8 @@ from weave_npc.core.enforcement.rules import (
 )
 from weave_npc.core.enforcement.selection import Selection
 from weave_npc.core.enforcement.sets import short_name
-from weave_npc.core.facts import PodKey
-from weave_npc.core.policies.policy import (
+from weave_policy.facts import PodKey
+from weave_policy.policy import (
     Action,
     Direction,
     Names,
@@ -60,7 +60,7 @@ from weave_npc.core.policies.policy import (
     PortRange,
     Tier,
 )
-from weave_npc.core.policies.policy import Rule as PolicyRule
+from weave_policy.policy import Rule as PolicyRule
 
 # Chains that are always there.
 LOST = "lost"

@@ -12,7 +12,6 @@ from itertools import product
 
 from weave_model import groups
 from weave_model.prefix import Family
-from weave_npc.core import spans
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.rules import (
     AddressBetween,
@@ -36,9 +35,10 @@ from weave_npc.core.enforcement.sets import (
     Service,
     ServiceSet,
 )
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.networks import Networks, of_family
-from weave_npc.core.policies.policy import (
+from weave_policy import spans
+from weave_policy.facts import Protocol
+from weave_policy.networks import Networks, of_family
+from weave_policy.policy import (
     ALL_PODS,
     Action,
     Direction,
@@ -50,8 +50,8 @@ from weave_npc.core.policies.policy import (
     PortRange,
     Rule,
 )
-from weave_npc.core.selector import EVERYTHING
-from weave_npc.core.spans import Edges
+from weave_policy.selector import EVERYTHING
+from weave_policy.spans import Edges
 
 # A set of spans cannot be tagged, and costs the kernel more than so many comparisons.
 _COMPARED_SPANS = 4

@@ -32,9 +32,9 @@ from weave_npc.core.enforcement.rules import ACCEPT, Chain, sets_of
 from weave_npc.core.enforcement.selection import Selection
 from weave_npc.core.enforcement.sets import AskerSet, LookupSet, PortElement
 from weave_npc.core.enforcement.table import Change, Reading, SetContent, Table
-from weave_npc.core.facts import Labels, Namespace, Node, Pod, PodKey
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.policy import Direction, Networks, PodGroup, Policy, PolicyRef
+from weave_policy.facts import Labels, Namespace, Node, Pod, PodKey
+from weave_policy.policy import Direction, Networks, PodGroup, Policy, PolicyRef
 
 # They are there while a policy names a domain.
 _FOR_NAMES = tuple(kind(family) for kind in (AskerSet, LookupSet) for family in Family)

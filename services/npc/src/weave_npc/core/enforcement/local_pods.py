@@ -10,9 +10,9 @@ from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.enforcement.compiler import JUDGED, STAGED
 from weave_npc.core.enforcement.rules import ACCEPT, Chain, Rule, goto, jump
 from weave_npc.core.enforcement.table import Element, Holds, Led, Pair, SetKind
-from weave_npc.core.facts import PodKey
 from weave_npc.core.names.lookups import Asker
-from weave_npc.core.policies.policy import Direction
+from weave_policy.facts import PodKey
+from weave_policy.policy import Direction
 
 # Addresses of local pods: as destination, as source, and as source of packets to this node.
 TO, FROM, TO_NODE = "to", "from", "to-node"

@@ -12,8 +12,6 @@ from functools import reduce
 from operator import or_
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core import spans
-from weave_npc.core.cluster.groups import GroupIndex, PodMasks, is_member
 from weave_npc.core.cluster.world import World
 from weave_npc.core.enforcement.sets import (
     AskerSet,
@@ -34,11 +32,13 @@ from weave_npc.core.enforcement.sets import (
     Span,
 )
 from weave_npc.core.enforcement.table import Change, Element, Holds, SetContent, SetKind, Tagged
-from weave_npc.core.facts import Labels, NamedPort, Node, Pod
 from weave_npc.core.names.lookups import Allowed, shortened
-from weave_npc.core.policies.networks import of_family
-from weave_npc.core.policies.policy import PodGroup, PortName
-from weave_npc.core.selector import Selector
+from weave_policy import spans
+from weave_policy.facts import Labels, NamedPort, Node, Pod
+from weave_policy.groups import GroupIndex, PodMasks, is_member
+from weave_policy.networks import of_family
+from weave_policy.policy import PodGroup, PortName
+from weave_policy.selector import Selector
 
 # The ports of the pods of one event or one `fill`, by the `id` of their tuple and by name.
 _Ports = dict[int, dict[str, list[NamedPort]]]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from weave_npc.core.cluster.world import World
-from weave_npc.core.policies.policy import Policy, PolicyRef, refused
+from weave_policy.policy import Policy, PolicyRef, refused
 
 
 class _Refusal(NamedTuple):

@@ -26,7 +26,7 @@ from weave_npc.core.enforcement.sets import (
     RangeSet,
     ServiceSet,
 )
-from weave_npc.core.facts import Protocol
+from weave_policy.facts import Protocol
 
 _HEADER = {Family.IPV4: "ip", Family.IPV6: "ip6"}
 

@@ -9,10 +9,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from weave_model.prefix import Family
-from weave_npc.core.cluster.groups import PodMasks, bits_of
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import PodKey
-from weave_npc.core.policies.policy import PodGroup
+from weave_policy.facts import PodKey
+from weave_policy.groups import PodMasks, bits_of
+from weave_policy.policy import PodGroup
 
 
 class Selection:

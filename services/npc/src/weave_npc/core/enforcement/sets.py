@@ -16,11 +16,11 @@ from hashlib import blake2b
 from typing import ClassVar, NamedTuple
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.facts import Protocol
 from weave_npc.core.names.lookups import Allowed
-from weave_npc.core.policies.policy import Names, Networks, PodGroup, PortName
-from weave_npc.core.selector import Selector
-from weave_npc.core.spans import Edges
+from weave_policy.facts import Protocol
+from weave_policy.policy import Names, Networks, PodGroup, PortName
+from weave_policy.selector import Selector
+from weave_policy.spans import Edges
 
 # As two packet marks. With fewer bytes, a tenant could find a selector with the tag of another.
 TAG = struct.Struct("=2I")

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 from weave_npc.core.names.lookups import Lookup, Lookups
-from weave_npc.core.policies.policy import Names
+from weave_policy.policy import Names
 
 # So long npc goes on asking if no resolver answers. The address closes in the meantime.
 PATIENCE_S = 600.0

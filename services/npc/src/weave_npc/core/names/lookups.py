@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.policies.policy import Names
+from weave_policy.policy import Names
 
 # Has the allowed lookups of unknown pods, and of those that have left.
 # Their neighbours may use the addresses.

@@ -11,9 +11,9 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
-from weave_npc.core.facts import Pod, PodKey
 from weave_npc.core.pods.documents import Listing
 from weave_npc.core.pods.marks import Addresses, Lost, without
+from weave_policy.facts import Pod, PodKey
 
 
 def checksum(uid: str) -> int:

@@ -18,15 +18,15 @@ from weave_model.attachment import AttachmentKey
 from weave_model.peer import PeerName
 from weave_model.ring import RingView
 from weave_npc.core.enforcement.enforcement import Enforcement
-from weave_npc.core.facts import ISOLATED, OPEN, Node, Pod, PodKey
 from weave_npc.core.pods.documents import Documents, Reader
 from weave_npc.core.pods.interfaces import Admitted
 from weave_npc.core.pods.marks import Marks, Stamp
 from weave_npc.core.pods.other_pods import OtherPods, Pods, PodSource, Snapshot
 from weave_npc.core.pods.own_pods import Local, OwnPods
 from weave_npc.core.pods.watches import ALL, LARGE, Watches
-from weave_npc.core.policies.policy import PodGroup, Policy, PolicyRef, Tier
-from weave_npc.core.selector import EVERYTHING
+from weave_policy.facts import ISOLATED, OPEN, Node, Pod, PodKey
+from weave_policy.policy import PodGroup, Policy, PolicyRef, Tier
+from weave_policy.selector import EVERYTHING
 
 _ISOLATION = Policy(
     PolicyRef("isolation of", ISOLATED, "unknown pods"),

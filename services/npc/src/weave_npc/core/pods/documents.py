@@ -11,8 +11,8 @@ from weave_model.errors import Invalid
 from weave_model.peer import PeerName
 from weave_model.prefix import Family, Prefix
 from weave_model.ring import RingView
-from weave_npc.core.facts import Pod
 from weave_npc.core.pods.marks import NOTHING, Addresses, Lost, Marks, Stamp, joined, without
+from weave_policy.facts import Pod
 
 # By namespace and name: the checksum of the uid, and the addresses.
 Listing = Mapping[tuple[str, str], tuple[int, Addresses]]

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from weave_model.attachment import AttachmentKey
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Labels, PodKey
+from weave_policy.facts import Labels, PodKey
 
 
 class Admitted(NamedTuple):

@@ -13,11 +13,11 @@ from typing import NamedTuple
 
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Node, Pod, PodKey
 from weave_npc.core.pods.addresses import corrected, held, identity, listed
 from weave_npc.core.pods.documents import Document, Documents
 from weave_npc.core.pods.marks import Mark, Marks, joined, without
 from weave_npc.core.pods.watches import ALL, Doubt
+from weave_policy.facts import Node, Pod, PodKey
 
 Pods = dict[PodKey, Pod]
 

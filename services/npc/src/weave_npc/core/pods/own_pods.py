@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from weave_model.attachment import AttachmentKey, ContainerId
-from weave_npc.core.facts import ISOLATED, OPEN, Pod, PodKey
 from weave_npc.core.pods.addresses import identity
 from weave_npc.core.pods.interfaces import Admitted, Interfaces
 from weave_npc.core.pods.marks import Lost, Marks, joined, without
+from weave_policy.facts import ISOLATED, OPEN, Pod, PodKey
 
 # The network of interfaces that no service has admitted. Their removal comes under another name.
 _FOUND = "found"

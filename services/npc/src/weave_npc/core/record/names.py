@@ -11,11 +11,11 @@ from itertools import chain
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod
 from weave_npc.core.names.lookups import Allowed, Asker, Limits, Lookups
 from weave_npc.core.names.messages import Answer
 from weave_npc.core.names.packets import Packet
 from weave_npc.core.names.reader import Reader
+from weave_policy.facts import Pod
 
 LIMITS = Limits(names=1000, addresses=2000, node_addresses=20_000)
 # Of one pod and address, such as that of a CDN.

@@ -9,8 +9,8 @@ from weave_model.prefix import Prefix, format_address
 from weave_model.workloads import Workload, stable_labels, workload_of
 from weave_npc.core.cluster.overlay_addresses import known_as
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import ISOLATED, OPEN, Node, Pod, Protocol
 from weave_npc.core.record.edges import OTHER, UNKNOWN, Edge, Kind, Party
+from weave_policy.facts import ISOLATED, OPEN, Node, Pod, Protocol
 
 _MOST_LABELS = 32
 VIA_NODE = "node"

@@ -10,13 +10,13 @@ from functools import partial
 from weave_model.prefix import Family, Prefix
 from weave_model.workloads import JOB_NAME
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, PodKey, Protocol
-from weave_npc.core.policies.policy import Policy
 from weave_npc.core.record.edges import Edge, Kind, Party
 from weave_npc.core.record.parties import party
 from weave_npc.core.verdicts.explain import judgement_text
 from weave_npc.core.verdicts.regions import spare_addresses
 from weave_npc.core.verdicts.verdict import Decision, Flow, decide
+from weave_policy.facts import Pod, PodKey, Protocol
+from weave_policy.policy import Policy
 
 # RFC 5737: no host has it.
 _EXAMPLE = "198.51.100.1"

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from weave_model.prefix import Family, Prefix, format_address
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.policies.policy import Names, Networks
 from weave_npc.core.verdicts.explain import judgement_text
 from weave_npc.core.verdicts.regions import blocks_text, free_address, regions
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Pod, Protocol
+from weave_policy.policy import Names, Networks
 
 _NAMED_ADDRESSES = 3
 

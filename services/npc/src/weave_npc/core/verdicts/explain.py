@@ -7,8 +7,16 @@ from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies.policy import (
+from weave_npc.core.verdicts.verdict import (
+    Flow,
+    Judgement,
+    Reason,
+    domains_of,
+    matches_peer,
+    matches_port,
+)
+from weave_policy.facts import Labels, Pod
+from weave_policy.policy import (
     Direction,
     Names,
     Networks,
@@ -18,15 +26,7 @@ from weave_npc.core.policies.policy import (
     PolicyRef,
     Rule,
 )
-from weave_npc.core.selector import Selector
-from weave_npc.core.verdicts.verdict import (
-    Flow,
-    Judgement,
-    Reason,
-    domains_of,
-    matches_peer,
-    matches_port,
-)
+from weave_policy.selector import Selector
 
 _NAMED_POLICIES, _NAMED_PARTS = 3, 10
 _SELECTS = {Direction.INGRESS: "destination", Direction.EGRESS: "source"}

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from weave_npc.core.cluster.groups import PodMasks
-from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies.policy import Direction, PodGroup, Policy, PortName, Rule, pod_groups
-from weave_npc.core.selector import EVERYTHING
+from weave_policy.facts import Labels, Pod
+from weave_policy.groups import PodMasks
+from weave_policy.policy import Direction, PodGroup, Policy, PortName, Rule, pod_groups
+from weave_policy.selector import EVERYTHING
 
 ONLY_HOST_PODS = "it selects only pods with hostNetwork, to which no policy applies"
 # A policy can have thousands of rules.

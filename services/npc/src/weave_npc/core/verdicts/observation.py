@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.explain import end_name, judgement_text, looked_up
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Pod, Protocol
+from weave_policy.policy import Direction
 
 
 class State(enum.Enum):

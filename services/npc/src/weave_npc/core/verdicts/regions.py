@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 from itertools import islice, pairwise
 
 from weave_model.prefix import Family, Prefix, cover
-from weave_npc.core.policies.networks import Networks, of_family
+from weave_policy.networks import Networks, of_family
 
 # RFC 1112 and RFC 6666.
 _RESERVED = Prefix.parse("240.0.0.0/8"), Prefix.parse("100::/64")

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from weave_model.prefix import Prefix, format_address
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Labels, Pod, Protocol
-from weave_npc.core.policies.policy import Direction
 from weave_npc.core.verdicts.by_name import Note
 from weave_npc.core.verdicts.explain import judgement_text
 from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_policy.facts import Labels, Pod, Protocol
+from weave_policy.policy import Direction
 
 DNS_PORT = 53
 # Such an address is that of a cache on the node, if the node has one.

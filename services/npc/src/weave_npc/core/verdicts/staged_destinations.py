@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from weave_model.prefix import format_address
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.policy import Names, Policy
 from weave_npc.core.verdicts.explain import end_name
 from weave_npc.core.verdicts.verdict import Flow, matches_port
+from weave_policy.facts import Protocol
+from weave_policy.policy import Names, Policy
 
 # With a name, and as many without one. So a scan of addresses displaces no name.
 MAX_DESTINATIONS = 1000

@@ -9,11 +9,9 @@ from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod
-from weave_npc.core.policies.policy import Direction, Parsed, PolicyRef, Tier
 from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
-
-ANNOTATION = "policy.weave-net.io/stage"
+from weave_policy.facts import Pod
+from weave_policy.policy import ANNOTATION, Direction, Parsed, PolicyRef, Tier
 
 
 class Staging(enum.Enum):

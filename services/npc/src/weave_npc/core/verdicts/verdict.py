@@ -26,8 +26,8 @@ from itertools import chain
 from weave_model.groups import is_group
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
-from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.policies.policy import (
+from weave_policy.facts import Pod, Protocol
+from weave_policy.policy import (
     Action,
     Direction,
     Names,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping
 from typing import TypeVar
 
-from weave_npc.core.labels import PACKED_ABOVE, PackedLabels
+from weave_policy.labels import PACKED_ABOVE, PackedLabels
 
 T = TypeVar("T", bound=Hashable)
 

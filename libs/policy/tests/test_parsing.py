@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from weave_model.prefix import Prefix
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.network_policy import parse_block, parse_network_policy
-from weave_npc.core.policies.policy import Action, Networks, Parsed, PodGroup, PortRange
-from weave_npc.core.selector import EVERYTHING
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Protocol
+from weave_policy.network_policy import parse_block, parse_network_policy
+from weave_policy.policy import Action, Networks, Parsed, PodGroup, PortRange
+from weave_policy.selector import EVERYTHING
 
 
 def network_policy(**spec: Any) -> Parsed:

@@ -14,15 +14,14 @@ from typing import Any, NamedTuple
 import msgspec
 
 from weave_model.errors import Invalid
-from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies import cluster_policy, network_policy
-from weave_npc.core.policies.cluster_policy import parse_cluster_policy
-from weave_npc.core.policies.limits import POLICY_BYTES, TOO_LARGE
-from weave_npc.core.policies.network_policy import parse_network_policy
-from weave_npc.core.policies.policy import Parsed, refused
-from weave_npc.core.verdicts.staging import ANNOTATION
-from weave_npc.policies.schemas import ClusterNetworkPolicy, NetworkPolicy
-from weave_npc.policies.templates import planned_pod
+from weave_policy import cluster_policy, network_policy
+from weave_policy.cluster_policy import parse_cluster_policy
+from weave_policy.facts import Labels, Pod
+from weave_policy.files.schemas import ClusterNetworkPolicy, NetworkPolicy
+from weave_policy.files.templates import planned_pod
+from weave_policy.limits import POLICY_BYTES, TOO_LARGE
+from weave_policy.network_policy import parse_network_policy
+from weave_policy.policy import ANNOTATION, Parsed, refused
 
 _API_VERSIONS = {
     network_policy.KIND: (network_policy.API_VERSION,),

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from weave_model.errors import Invalid
-from weave_npc.core.policies.policy import PolicyRef
-from weave_npc.policies.manifests import Document, Manifests, read_manifests
+from weave_policy.files.manifests import Document, Manifests, read_manifests
+from weave_policy.policy import PolicyRef
 
 NETWORK: dict[str, Any] = {
     "apiVersion": "networking.k8s.io/v1",

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache, reduce
 from operator import or_
 
-from weave_npc.core.facts import Labels, Pod
-from weave_npc.core.policies.policy import PodGroup, PortName
-from weave_npc.core.selector import Operator, Selector
+from weave_policy.facts import Labels, Pod
+from weave_policy.policy import PodGroup, PortName
+from weave_policy.selector import Operator, Selector
 
 _Label = tuple[str, str]
 # The mask of so few pods is made again at each use. Kept, they would need the square of the pods.

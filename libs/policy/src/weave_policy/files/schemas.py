@@ -12,9 +12,9 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
-from weave_npc.core.policies.network_policy import parse_block
-from weave_npc.core.selector import parse_selector
-from weave_npc.policies import kubernetes_names as names
+from weave_policy.files import kubernetes_names as names
+from weave_policy.network_policy import parse_block
+from weave_policy.selector import parse_selector
 
 _Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
 _SOME = msgspec.Meta(min_length=1, max_length=25)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from weave_model.prefix import Family, Prefix, subtract
-from weave_npc.core import spans
-from weave_npc.core.spans import Edges
+from weave_policy import spans
+from weave_policy.spans import Edges
 
 # The gap after IPv4 keeps each span within one family.
 _FIRST = {Family.IPV4: 0, Family.IPV6: 1 << 33}

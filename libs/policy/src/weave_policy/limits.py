@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
-from weave_npc.core.policies.policy import Age, PolicyRef
+from weave_policy.policy import Age, PolicyRef
 
 # Of the spec as JSON. One policy can have 50,000 ipBlocks or 15,000 selectors.
 POLICY_BYTES = 2 << 20

@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.network_policy import parse_block
-from weave_npc.core.policies.policy import (
+from weave_policy.facts import Protocol
+from weave_policy.network_policy import parse_block
+from weave_policy.policy import (
     MALFORMED,
     Action,
     Names,
@@ -30,7 +30,7 @@ from weave_npc.core.policies.policy import (
     reason_of,
     unknown_fields,
 )
-from weave_npc.core.selector import EVERYTHING, parse_selector
+from weave_policy.selector import EVERYTHING, parse_selector
 
 KIND = "ClusterNetworkPolicy"
 GROUP = "policy.networking.k8s.io"

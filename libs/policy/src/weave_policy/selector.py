@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from weave_npc.core.facts import Labels
-from weave_npc.core.sharing import shared
+from weave_policy.facts import Labels
+from weave_policy.sharing import shared
 
 
 class Operator(enum.StrEnum):

@@ -11,9 +11,9 @@ from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Any, TypeVar
 
 from weave_model.prefix import Family, Prefix
-from weave_npc.core.facts import Protocol
-from weave_npc.core.policies.limits import POLICY_RULES, TOO_MANY_RULES
-from weave_npc.core.policies.policy import (
+from weave_policy.facts import Protocol
+from weave_policy.limits import POLICY_RULES, TOO_MANY_RULES
+from weave_policy.policy import (
     MALFORMED,
     Action,
     Direction,
@@ -31,8 +31,8 @@ from weave_npc.core.policies.policy import (
     refused,
     unknown_fields,
 )
-from weave_npc.core.selector import EVERYTHING, parse_selector
-from weave_npc.core.sharing import shared
+from weave_policy.selector import EVERYTHING, parse_selector
+from weave_policy.sharing import shared
 
 KIND = "NetworkPolicy"
 API_VERSION = "networking.k8s.io/v1"

@@ -13,9 +13,12 @@ from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 from typing import NamedTuple, Self
 
-from weave_npc.core.facts import Pod, Protocol
-from weave_npc.core.policies.networks import Networks as Networks  # noqa: PLC0414 - a kind of peer
-from weave_npc.core.selector import EVERYTHING, Selector
+from weave_policy.facts import Pod, Protocol
+from weave_policy.networks import Networks as Networks  # noqa: PLC0414 - a kind of peer
+from weave_policy.selector import EVERYTHING, Selector
+
+# It marks a policy that only reports.
+ANNOTATION = "policy.weave-net.io/stage"
 
 
 class Direction(enum.StrEnum):

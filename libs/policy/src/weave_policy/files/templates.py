@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import Any
 
 from weave_model.workloads import JOB_NAME
-from weave_npc.core.facts import NamedPort, Pod, PodKey, Protocol
-from weave_npc.core.policies.policy import MALFORMED
+from weave_policy.facts import NamedPort, Pod, PodKey, Protocol
+from weave_policy.policy import MALFORMED
 
 
 def planned_pod(raw: Mapping[str, Any], namespace: str) -> Pod | None:

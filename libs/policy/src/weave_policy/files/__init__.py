@@ -1,0 +1,1 @@
+"""Reads the objects of files, with the checks of the API server."""

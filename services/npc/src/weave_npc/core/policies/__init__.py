@@ -1,1 +1,0 @@
-"""The policies of both kinds, in one form."""
