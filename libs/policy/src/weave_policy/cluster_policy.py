@@ -125,9 +125,9 @@ def _rule(raw: Any, field: str, number: int, problems: list[str], *, takes_names
             raise ValueError(f"unknown field {min(unknown)!r}")
         if action not in set(Action):
             raise ValueError(f"unknown action {action!r}")
-        peers = tuple(_peer(each) for each in raw[field])
+        peers = tuple(parse_peer(each) for each in raw[field])
         protocols = raw.get("protocols")
-        ports = tuple(map(_port, protocols)) if protocols else None
+        ports = tuple(map(parse_port, protocols)) if protocols else None
         if any(isinstance(peer, Names) for peer in peers):
             if not takes_names or action != Action.ACCEPT:
                 raise ValueError("only egress rules of a known tier can accept domainNames")
@@ -142,7 +142,8 @@ def _rule(raw: Any, field: str, number: int, problems: list[str], *, takes_names
         return Rule(Action.DENY, name=name)
 
 
-def _peer(raw: Mapping[str, Any]) -> Peer:
+def parse_peer(raw: Mapping[str, Any]) -> Peer:
+    """Reads an entry of `from` or `to`. Raises one of MALFORMED."""
     match dict(raw):
         case {"nodes": selector, **others} if not others:
             return Nodes(parse_selector(selector))
@@ -173,7 +174,8 @@ def _pod_group(raw: Mapping[str, Any]) -> PodGroup:
             raise ValueError(f"exactly one known field is needed, found {sorted(raw)}")
 
 
-def _port(raw: Mapping[str, Any]) -> PortRange | PortName:
+def parse_port(raw: Mapping[str, Any]) -> PortRange | PortName:
+    """Reads an entry of `protocols`. Raises one of MALFORMED."""
     if len(raw) != 1:
         raise ValueError(f"exactly one protocol is needed, found {sorted(raw)}")
     [(field, value)] = raw.items()

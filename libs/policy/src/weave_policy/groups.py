@@ -47,12 +47,15 @@ class GroupIndex:
         self._groups: dict[tuple[str | None, _Label | None], dict[PodGroup, None]] = {}
 
     def add(self, group: PodGroup) -> None:
-        """Adds a group."""
-        self._groups.setdefault(_trait(group), {})[group] = None
+        """Adds a group under its rarest label, because thousands can share another one."""
+        traits = _traits(group)
+        if not any(group in self._groups.get(each, ()) for each in traits):
+            trait = min(traits, key=lambda each: len(self._groups.get(each, ())))
+            self._groups.setdefault(trait, {})[group] = None
 
     def remove(self, group: PodGroup) -> None:
         """Removes a group that was added."""
-        trait = _trait(group)
+        trait = next(each for each in _traits(group) if group in self._groups.get(each, ()))
         del self._groups[trait][group]
         if not self._groups[trait]:
             del self._groups[trait]
@@ -167,7 +170,7 @@ def _mask(bits: Sequence[int]) -> int:
     return int.from_bytes(octets, "little")
 
 
-def _trait(group: PodGroup) -> tuple[str | None, _Label | None]:
+def _traits(group: PodGroup) -> list[tuple[str | None, _Label | None]]:
     required = (
         (each.key, value)
         for each in group.pods.requirements
@@ -175,4 +178,4 @@ def _trait(group: PodGroup) -> tuple[str | None, _Label | None]:
         for value in each.values
     )
     namespace = group.namespaces if isinstance(group.namespaces, str) else None
-    return namespace, min(required, default=None)
+    return [(namespace, label) for label in sorted(required)] or [(namespace, None)]

@@ -122,9 +122,12 @@ def _rules(
             if unknown := raw.keys() - {field, "ports"}:
                 raise ValueError(f"unknown field {min(unknown)!r}")
             peers = _understood(
-                raw.get(field), lambda each: _peer(each, namespace), f"{place}, {field}", problems
+                raw.get(field),
+                lambda each: parse_peer(each, namespace),
+                f"{place}, {field}",
+                problems,
             )
-            ports = _understood(raw.get("ports"), _port, f"{place}, ports", problems)
+            ports = _understood(raw.get("ports"), parse_port, f"{place}, ports", problems)
             rule = Rule(Action.ACCEPT, _shared(peers and _with_one_list(peers)), _shared(ports))
             rules.append(shared(rule))
         except MALFORMED as error:
@@ -167,7 +170,8 @@ def _with_one_list(peers: Iterable[Peer]) -> tuple[Peer, ...]:
     return (*others, Networks(tuple(blocks))) if blocks else tuple(others)
 
 
-def _peer(raw: Mapping[str, Any], namespace: str) -> Peer:
+def parse_peer(raw: Mapping[str, Any], namespace: str) -> Peer:
+    """Reads an entry of `from` or `to`. Raises one of MALFORMED."""
     fields = raw.keys()
     if fields == {"ipBlock"}:
         block = raw["ipBlock"]
@@ -181,7 +185,8 @@ def _peer(raw: Mapping[str, Any], namespace: str) -> Peer:
     raise ValueError(f"unknown peer with the fields {sorted(fields)}")
 
 
-def _port(raw: Mapping[str, Any]) -> PortRange | PortName:
+def parse_port(raw: Mapping[str, Any]) -> PortRange | PortName:
+    """Reads an entry of `ports`. Raises one of MALFORMED."""
     if unknown := raw.keys() - {"protocol", "port", "endPort"}:
         raise ValueError(f"unknown field {min(unknown)!r}")
     name = raw.get("protocol") or Protocol.TCP

@@ -49,6 +49,10 @@ class Networks:
         """Tells whether a block has the address, and no exception."""
         return spans.has(self.edges, position(address))
 
+    def covers(self, other: Networks) -> bool:
+        """Tells whether it has all addresses of the other one."""
+        return all(spans.covers(self.edges, *span) for span in spans.pairs(other.edges))
+
     @cached_property
     def _hash(self) -> int:
         return hash((self.listed, self.holes))

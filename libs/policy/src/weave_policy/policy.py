@@ -171,6 +171,17 @@ class PortName:
         return f"port {self.name!r}"
 
 
+def is_port(
+    entry: PortRange | PortName, protocol: Protocol | None, port: int, destination: Pod | None
+) -> bool:
+    """Tells whether an entry of a rule has a port. ICMP has no protocol here, and no port."""
+    if protocol is None:
+        return False
+    if isinstance(entry, PortRange):
+        return entry.contains(protocol, port)
+    return entry.contains(protocol, port, destination)
+
+
 @dataclass(frozen=True, slots=True)
 class Rule:
     """One rule. None stands for all peers, or all ports and protocols; empty for none of them."""

@@ -39,6 +39,12 @@ def has(edges: Edges, number: int) -> bool:
     return bisect_right(edges, number) % 2 == 1
 
 
+def covers(edges: Edges, start: int, end: int) -> bool:
+    """Tells whether one span has all numbers from `start` to before `end`."""
+    at = bisect_right(edges, start)
+    return at % 2 == 1 and end <= edges[at]
+
+
 def pairs(edges: Edges) -> Iterator[tuple[int, int]]:
     """Yields the start and the end of each span."""
     return zip(edges[::2], edges[1::2], strict=True)

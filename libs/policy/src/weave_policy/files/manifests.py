@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import difflib
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -17,7 +18,7 @@ from weave_model.errors import Invalid
 from weave_policy import cluster_policy, network_policy
 from weave_policy.cluster_policy import parse_cluster_policy
 from weave_policy.facts import Labels, Pod
-from weave_policy.files.schemas import ClusterNetworkPolicy, NetworkPolicy
+from weave_policy.files.schemas import BelowError, ClusterNetworkPolicy, NetworkPolicy, Path
 from weave_policy.files.templates import planned_pod
 from weave_policy.limits import POLICY_BYTES, TOO_LARGE
 from weave_policy.network_policy import parse_network_policy
@@ -30,6 +31,24 @@ _API_VERSIONS = {
 # The API server gives each namespace this label.
 _OWN_NAME = "kubernetes.io/metadata.name"
 _GROUPS = [versions[0].partition("/")[0] for versions in _API_VERSIONS.values()]
+_STAGED = f"the annotation {ANNOTATION} is left out: the result shows the policy as enforced"
+_BY_SPELLING = {kind.lower(): kind for kind in _API_VERSIONS}
+
+
+class Mistake(Invalid):
+    """`path` leads to the wrong object or field, and `below` from there to the wrong value."""
+
+    def __init__(self, path: Path, text: str, below: Path = ()) -> None:
+        super().__init__(f"{_dotted(path)}: {text}" if path else text)
+        self.path = (*path, *below)
+
+
+class Found(NamedTuple):
+    """An object of a document. An item of a typed list has got its kind."""
+
+    path: Path
+    raw: Mapping[str, Any]
+    is_policy: bool
 
 
 class Document(NamedTuple):
@@ -54,8 +73,8 @@ def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
     """Reads objects as JSON; `namespace` is for those that name none. Raises Invalid."""
     policies: dict[object, Parsed] = {}
     others, namespaces, pods = [], {}, []
-    for place, raw in _objects(documents):
-        if not _is_policy(place, raw):
+    for place, raw, is_policy in _objects(documents):
+        if not is_policy:
             others.append(f"{place}: {raw['kind']}")
             if raw["kind"] == "Namespace" and isinstance(raw.get("metadata"), dict):
                 name, labels = str(raw["metadata"].get("name")), raw["metadata"].get("labels")
@@ -64,7 +83,9 @@ def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
             elif pod := planned_pod(raw, namespace):
                 pods.append(pod)
             continue
-        parsed = _policy(place, _without_nulls(raw), namespace)
+        parsed = parse_policy(without_nulls(raw), namespace)
+        if ANNOTATION in (raw["metadata"].get("annotations") or ()):
+            parsed = parsed._replace(problems=(*parsed.problems, _STAGED))
         if parsed.policy.ref in policies:
             note = f"it is given more than once, and {place} counts"
             parsed = parsed._replace(problems=(*parsed.problems, note))
@@ -74,78 +95,98 @@ def read_manifests(documents: Iterable[Document], namespace: str) -> Manifests:
     return Manifests(list(policies.values()), others, namespaces, pods)
 
 
-def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """All objects; a List has several."""
-    for place, text in documents:
-        try:
-            raw = json.loads(text)
-        except (ValueError, RecursionError) as error:
-            raise Invalid(f"{place}: no JSON: {error}") from error
-        if not isinstance(raw, dict):
-            raise Invalid(f"{place}: an object with kind and metadata is needed, not {raw!r:.60}")
-        items = raw.get("items")
-        if str(raw.get("kind")).endswith("List") and isinstance(items, list):
-            # The API server's own lists name the kind only once.
-            common = {"apiVersion": raw.get("apiVersion"), "kind": raw["kind"].removesuffix("List")}
-            items = [common | i if isinstance(i, dict) and "kind" not in i else i for i in items]
-            listed = (
-                Document(f"{place}: items[{n}]", json.dumps(i).encode())
-                for n, i in enumerate(items)
-            )
-            yield from _objects(listed)
-        else:
-            yield place, raw
-
-
-def _is_policy(place: str, raw: Mapping[str, Any]) -> bool:
-    """Objects of other kinds may be in the same file. A misspelled policy must not, because
-    it would have no effect."""
-    kind, group = raw.get("kind"), str(raw.get("apiVersion")).rpartition("/")[0]
-    if not isinstance(kind, str) or not kind:
-        raise Invalid(f"{place}: kind: the object has none, or it is not text")
-    # Other projects have kinds of the same or a similar name.
-    if "." in group and not difflib.get_close_matches(group, _GROUPS, cutoff=0.85):
-        return False
-    if kind in _API_VERSIONS:
-        return True
-    if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
-        raise Invalid(f"{place}: kind: {kind} is not enforced; write it as a {cluster_policy.KIND}")
-    if similar := difflib.get_close_matches(kind, _API_VERSIONS, n=1):
-        raise Invalid(f"{place}: kind: {kind!r} is not known here; is {similar[0]} meant?")
-    return False
-
-
-def _without_nulls(raw: Any, field: str = "") -> Any:
-    """kubectl drops an empty field or label. An empty entry of a list has the zero value."""
-    if isinstance(raw, list):
-        zero: object = "" if field == "values" else {}
-        return [zero if each is None else _without_nulls(each) for each in raw]
+def objects_in(raw: object, path: Path = ()) -> Iterator[Found]:
+    """Yields the objects of a document; a list has several. Raises Mistake."""
     if not isinstance(raw, dict):
-        return raw
-    return {key: _without_nulls(value, key) for key, value in raw.items() if value is not None}
+        text = f"an object with kind and metadata is needed, and {raw!r:.60} has no kind"
+        raise Mistake(path, text)
+    kind, items = raw.get("kind"), raw.get("items")
+    if not isinstance(kind, str) or not kind:
+        raise Mistake((*path, "kind"), "the object has no kind, or that is not text")
+    if isinstance(items, list) and kind not in _API_VERSIONS:
+        # The API server's own lists name the kind only once.
+        common = {"apiVersion": raw.get("apiVersion"), "kind": kind.removesuffix("List")}
+        for at, each in enumerate(items):
+            item = common | each if isinstance(each, dict) and "kind" not in each else each
+            yield from objects_in(item, (*path, "items", at))
+    else:
+        if is_policy := _is_policy(path, raw):
+            _check(path, without_nulls(raw))
+        yield Found(path, raw, is_policy)
 
 
-def _policy(place: str, raw: Mapping[str, Any], namespace: str) -> Parsed:
-    kind = raw["kind"]
-    if raw.get("apiVersion") not in _API_VERSIONS[kind]:
-        raise Invalid(
-            f"{place}: apiVersion: {raw.get('apiVersion')!r} is not known; "
-            f"a {kind} has {' or '.join(_API_VERSIONS[kind])}"
-        )
-    is_namespaced = kind == network_policy.KIND
-    try:
-        msgspec.convert(raw, NetworkPolicy if is_namespaced else ClusterNetworkPolicy)
-    except msgspec.ValidationError as error:
-        text, _, path = str(error).partition(" - at `$.")
-        raise Invalid(f"{place}: {path.rstrip('`') or 'object'}: {text}") from error
-    if is_namespaced:
+def parse_policy(raw: Mapping[str, Any], namespace: str) -> Parsed:
+    """Reads a policy without nulls as npc does. `namespace` is for one that names none."""
+    if raw["kind"] == network_policy.KIND:
         metadata = {"namespace": namespace} | {k: v for k, v in raw["metadata"].items() if v}
         parsed = parse_network_policy({**raw, "metadata": metadata})
     else:
         parsed = parse_cluster_policy(raw)
-    if len(msgspec.json.encode(raw.get("spec"))) > POLICY_BYTES:
-        parsed = refused(parsed.policy, TOO_LARGE)
-    if ANNOTATION not in (raw["metadata"].get("annotations") or {}):
-        return parsed
-    note = f"the annotation {ANNOTATION} is left out: the result shows the policy as enforced"
-    return parsed._replace(problems=(*parsed.problems, note))
+    is_large = len(json.dumps(raw.get("spec"), separators=(",", ":"))) > POLICY_BYTES
+    return refused(parsed.policy, TOO_LARGE) if is_large else parsed
+
+
+def without_nulls(raw: Any, field: str = "") -> Any:
+    """kubectl drops an empty field or label. An empty entry of a list has the zero value."""
+    if isinstance(raw, list):
+        zero: object = "" if field == "values" else {}
+        return [zero if each is None else without_nulls(each) for each in raw]
+    if not isinstance(raw, dict):
+        return raw
+    return {key: without_nulls(value, key) for key, value in raw.items() if value is not None}
+
+
+def _objects(documents: Iterable[Document]) -> Iterator[tuple[str, Mapping[str, Any], bool]]:
+    for place, text in documents:
+        try:
+            for path, raw, is_policy in objects_in(json.loads(text)):
+                yield f"{place}: {_dotted(path)}" if path else place, raw, is_policy
+        except Mistake as error:
+            raise Invalid(f"{place}: {error}") from error
+        except ValueError as error:
+            raise Invalid(f"{place}: no JSON: {error}") from error
+        except RecursionError as error:
+            raise Invalid(f"{place}: the object has too many levels") from error
+
+
+def _is_policy(path: Path, raw: Mapping[str, Any]) -> bool:
+    """Objects of other kinds may be in the same file. A misspelled policy must not, because
+    it would have no effect."""
+    kind, group = raw["kind"], str(raw.get("apiVersion")).rpartition("/")[0]
+    spec = raw.get("spec")
+    has_form = isinstance(spec, dict) and ("podSelector" in spec or "policyTypes" in spec)
+    # Other projects have kinds of the same or a similar name.
+    if "." in group and not difflib.get_close_matches(group, _GROUPS, cutoff=0.85):
+        return kind in _API_VERSIONS and has_form and "k8s" in group
+    if kind in _API_VERSIONS:
+        return True
+    if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
+        text = f"{kind} is not enforced; write it as a {cluster_policy.KIND}"
+        raise Mistake((*path, "kind"), text)
+    similar = [_BY_SPELLING[e] for e in difflib.get_close_matches(kind.lower(), _BY_SPELLING, n=1)]
+    similar += [network_policy.KIND] * has_form
+    similar += [cluster_policy.KIND] * (group == cluster_policy.GROUP)
+    if similar:
+        raise Mistake((*path, "kind"), f"{kind!r:.80} is not known here; is {similar[0]} meant?")
+    return False
+
+
+def _check(path: Path, raw: Mapping[str, Any]) -> None:
+    kind, version = raw["kind"], raw.get("apiVersion")
+    if version not in _API_VERSIONS[kind]:
+        text = f"{version!r:.80} is not known; a {kind} has {' or '.join(_API_VERSIONS[kind])}"
+        raise Mistake((*path, "apiVersion"), text)
+    try:
+        msgspec.convert(raw, NetworkPolicy if kind == network_policy.KIND else ClusterNetworkPolicy)
+    except msgspec.ValidationError as error:
+        # msgspec has the path only in its message.
+        text, _, at = str(error).partition(" - at `$.")
+        steps = (int(each) if each.isdecimal() else each for each in re.findall(r"\w+", at))
+        below: Path = tuple(re.findall(r"unknown field `(.*)`", text))
+        if isinstance(error.__cause__, BelowError):
+            below = error.__cause__.path
+        raise Mistake((*path, *steps), text, below) from error
+
+
+def _dotted(path: Path) -> str:
+    return "".join(f"[{e}]" if isinstance(e, int) else f".{e}" for e in path).removeprefix(".")

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from typing import Annotated, Any, Literal
 
@@ -22,6 +24,26 @@ _FEW = msgspec.Meta(max_length=25)
 _DOMAIN_LABEL = "[a-zA-Z0-9]([-a-zA-Z0-9_]*[a-zA-Z0-9])?"
 _DOMAIN = re.compile(rf"(\*\.)?({_DOMAIN_LABEL}\.)+{_DOMAIN_LABEL}\.?")
 _MAX_ANNOTATIONS = 256 << 10
+
+
+# The keys and positions that lead to a value.
+Path = tuple[str | int, ...]
+
+
+class BelowError(ValueError):
+    """A check of an object has failed at a value in it. msgspec knows only the object's path."""
+
+    def __init__(self, text: str, path: Path) -> None:
+        super().__init__(text)
+        self.path = path
+
+
+@contextmanager
+def _at(*path: str | int) -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise BelowError(str(error), path) from error
 
 
 class _Object(msgspec.Struct, rename="camel", forbid_unknown_fields=True):
@@ -41,19 +63,24 @@ class _Selector(_Object):
     match_expressions: list[_Expression] = []
 
     def __post_init__(self) -> None:
-        for key, value in self.pairs():
-            names.check_text(key, value)
+        for path, key, value in self.pairs():
+            with _at(*path):
+                names.check_text(key, value)
 
-    def pairs(self) -> list[tuple[str, Any]]:
+    def pairs(self) -> Iterator[tuple[Path, str, Any]]:
         """Each key with each of its values."""
-        listed = ((e.key, value) for e in self.match_expressions for value in e.values or [""])
-        return [*self.match_labels.items(), *listed]
+        for key, value in self.match_labels.items():
+            yield ("matchLabels", key), key, value
+        for at, each in enumerate(self.match_expressions):
+            for value in each.values or [""]:
+                yield ("matchExpressions", at), each.key, value
 
 
 class _CheckedSelector(_Selector):
     def __post_init__(self) -> None:
-        for key, value in self.pairs():
-            names.check_labels({key: value})
+        for path, key, value in self.pairs():
+            with _at(*path):
+                names.check_labels({key: value})
         parse_selector(msgspec.to_builtins(self))
 
 
@@ -62,10 +89,13 @@ class _IpBlock(_Object):
     holes: list[str] | None = msgspec.field(name="except", default=None)
 
     def __post_init__(self) -> None:
-        block = _network(self.cidr)
-        for each in map(_network, self.holes or ()):
-            if each.network_address not in block or each.prefixlen <= block.prefixlen:
-                raise ValueError(f"the exception {each} is not a part of {block}")
+        with _at("cidr"):
+            block = _network(self.cidr)
+        for at, text in enumerate(self.holes or ()):
+            with _at("except", at):
+                each = _network(text)
+                if each.network_address not in block or each.prefixlen <= block.prefixlen:
+                    raise ValueError(f"the exception {each} is not a part of {block}")
 
 
 class _NetworkPeer(_Object):
@@ -86,9 +116,11 @@ class _NetworkPort(_Object):
 
     def __post_init__(self) -> None:
         if isinstance(self.port, str):
-            names.check_port_name(self.port)
+            with _at("port"):
+                names.check_port_name(self.port)
         if self.end_port and not (isinstance(self.port, int) and self.port <= self.end_port):
-            raise ValueError(f"endPort {self.end_port} needs a port number that is not higher")
+            text = f"endPort {self.end_port} needs a port number that is not higher"
+            raise BelowError(text, ("endPort",))
 
 
 class _Ingress(_Object):
@@ -126,11 +158,15 @@ class _Metadata(_Object):
     managed_fields: list[dict[str, Any]] = []
 
     def __post_init__(self) -> None:
-        names.check_name(self.name)
-        names.check_labels(self.labels)
+        with _at("name"):
+            names.check_name(self.name)
+        for key, value in self.labels.items():
+            with _at("labels", key):
+                names.check_labels({key: value})
         for key, value in self.annotations.items():
-            names.check_key(key.lower())
-            names.check_text(key, value)
+            with _at("annotations", key):
+                names.check_key(key.lower())
+                names.check_text(key, value)
         if sum(len(key + value) for key, value in self.annotations.items()) > _MAX_ANNOTATIONS:
             raise ValueError(f"the annotations have more than {_MAX_ANNOTATIONS >> 10} KiB")
 
@@ -167,14 +203,16 @@ class _EgressPeer(_PodsPeer):
 
     def __post_init__(self) -> None:
         _require_one(self)
-        for block in self.networks or ():
-            parse_block(block)
-            if _network(block).network_address != ipaddress.ip_interface(block).ip:
-                raise ValueError(f"{block!r} has host bits: write {_network(block)}")
-        for name in self.domain_names or ():
+        for at, block in enumerate(self.networks or ()):
+            with _at("networks", at):
+                parse_block(block)
+                if _network(block).network_address != ipaddress.ip_interface(block).ip:
+                    raise ValueError(f"{block!r} has host bits: write {_network(block)}")
+        for at, name in enumerate(self.domain_names or ()):
             if not _DOMAIN.fullmatch(name):
                 forms = "example.org or *.example.org, with two or more labels in ASCII"
-                raise ValueError(f"{name!r:.80} is not a domain name such as {forms}")
+                text = f"{name!r:.80} is not a domain name such as {forms}"
+                raise BelowError(text, ("domainNames", at))
         listed = self.networks or self.domain_names or []
         if twice := [each for each in listed if listed.count(each) > 1]:
             raise ValueError(f"{twice[0]!r} is listed twice")

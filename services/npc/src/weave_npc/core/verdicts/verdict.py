@@ -1,14 +1,7 @@
 """Decides whether a connection is allowed, and which policy decides.
 
 Both ends count: the egress policies of the source and the ingress policies of the destination.
-Each direction goes through the tiers in order, and the first answer counts:
-
-| tier           | answer                                                                        |
-|----------------|-------------------------------------------------------------------------------|
-| Admin          | the first rule that matches; Pass leads to the next tier                      |
-| NetworkPolicy  | if any policy selects the pod: allowed if one of its rules matches, else not  |
-| Baseline       | the first rule that matches                                                   |
-| none           | allowed                                                                       |
+`weave_policy.tiers` decides each direction.
 
 Addresses are those after the translation of Services.
 
@@ -18,7 +11,6 @@ a Pass rule, and the pod has Deny rules, later Accept rules of the tier count as
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
@@ -36,12 +28,13 @@ from weave_policy.policy import (
     Peer,
     PodGroup,
     Policy,
-    PolicyRef,
     PortName,
-    PortRange,
     Rule,
-    Tier,
+    is_port,
 )
+from weave_policy.tiers import Judgement as Judgement  # noqa: PLC0414 - a part of a decision
+from weave_policy.tiers import Reason as Reason  # noqa: PLC0414 - the same
+from weave_policy.tiers import judgement
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,30 +53,6 @@ class Flow:
     names: tuple[str, ...] = ()
 
 
-class Reason(enum.Enum):
-    """Why one direction was allowed or denied."""
-
-    RULE = "a rule matches"
-    UNKNOWN_POD = "a Deny rule might match, and the pod at the other end is unknown"
-    DEFAULT_DENY = "policies select the pod and no rule allows it"
-    OWN_NODE = "a node always reaches its pods"
-    SAME_POD = "a pod always reaches itself"
-    NOT_SELECTED = "no policy decides"
-
-
-@dataclass(frozen=True, slots=True)
-class Judgement:
-    """The answer of one direction. `policies` caused it. `rule` counts from 1."""
-
-    direction: Direction
-    allowed: bool
-    reason: Reason
-    policies: tuple[PolicyRef, ...] = ()
-    rule: int = 0
-    # The domain name by which the rule matches.
-    domain: str = ""
-
-
 @dataclass(frozen=True, slots=True)
 class Decision:
     """The answers of both directions. A direction without a pod has none."""
@@ -93,7 +62,7 @@ class Decision:
     @property
     def allowed(self) -> bool:
         """Whether the connection may begin."""
-        return all(judgement.allowed for judgement in self.judgements)
+        return all(each.allowed for each in self.judgements)
 
 
 def decide(
@@ -150,21 +119,12 @@ def judge_by(
         return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
     doubts = any(policy.denies(direction) for policy in policies) and world.is_unknown(far)
     matches = _Matcher(world, pod, direction, far, flow, doubts)
-
-    if answer := _first_match(_of_tier(policies, Tier.ADMIN), matches):
-        return answer
-    if isolating := _of_tier(policies, Tier.NETWORK_POLICY):
-        if from_own_node and not world.strict_node_egress:
-            return Judgement(direction, allowed=True, reason=Reason.OWN_NODE)
-        if far in pod.addresses:
-            return Judgement(direction, allowed=True, reason=Reason.SAME_POD)
-        if answer := _first_match(isolating, matches):
-            return answer
-        refs = tuple(policy.ref for policy in isolating)
-        return Judgement(direction, allowed=False, reason=Reason.DEFAULT_DENY, policies=refs)
-    if answer := _first_match(_of_tier(policies, Tier.BASELINE), matches):
-        return answer
-    return Judgement(direction, allowed=True, reason=Reason.NOT_SELECTED)
+    exemption = None
+    if from_own_node and not world.strict_node_egress:
+        exemption = Reason.OWN_NODE
+    elif far in pod.addresses:
+        exemption = Reason.SAME_POD
+    return judgement(policies, matches, exemption)
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,38 +219,10 @@ def matches_port(rule: Rule, flow: Flow, destination: Pod | None) -> bool:
     """Whether a rule is about the port of a flow, which the destination may have named."""
     if rule.ports is None:
         return True
-    if flow.protocol is None:
-        return False
-    for each in rule.ports:
-        match each:
-            case PortRange() if each.contains(flow.protocol, flow.port):
-                return True
-            case PortName() if each.contains(flow.protocol, flow.port, destination):
-                return True
+    for each in rule.ports:  # noqa: SIM110 - `any` takes twice as long
+        if is_port(each, flow.protocol, flow.port, destination):
+            return True
     return False
-
-
-def _first_match(policies: Sequence[Policy], matches: _Matcher) -> Judgement | None:
-    """The answer of the first rule that matches; None where it passes or none matches."""
-    direction, might_have_passed = matches.direction, False
-    for policy in policies:
-        for number, rule in enumerate(policy.rules(direction) or (), 1):
-            if not matches(rule):
-                if rule.action is Action.DENY and matches.might(rule):
-                    return Judgement(direction, False, Reason.UNKNOWN_POD, (policy.ref,), number)
-                if rule.action is Action.PASS and policy.tier is Tier.ADMIN:
-                    might_have_passed |= matches.might(rule)
-                continue
-            if rule.action is Action.PASS or (might_have_passed and rule.action is Action.ACCEPT):
-                return None
-            allowed = rule.action is Action.ACCEPT
-            domain = matches.domain(rule)
-            return Judgement(direction, allowed, Reason.RULE, (policy.ref,), number, domain)
-    return None
-
-
-def _of_tier(policies: Iterable[Policy], tier: Tier) -> list[Policy]:
-    return [policy for policy in policies if policy.tier is tier]
 
 
 def _is_own_node(world: World, pod: Pod, address: Prefix) -> bool:
