@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from cli.tests.test_cluster import cluster, item
+from cli.tests.test_dry_run import POLICY
 from weave_cli.console.failure import Unusable
 from weave_cli.policies.dry_run import Answer
 from weave_cli.policies.record import blame, listing
@@ -250,7 +251,7 @@ IN_SHOP = "NetworkPolicy shop/db: new"
 
 @pytest.fixture
 def dry_run(tmp_path):
-    (file := tmp_path / "given").write_text('{"kind": "NetworkPolicy"}')
+    (file := tmp_path / "given").write_text(POLICY)
     return f"policy dry-run -n shop --recorded {file}"
 
 

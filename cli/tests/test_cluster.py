@@ -390,7 +390,11 @@ def test_no_second_signal_interrupts_the_cleanup(cluster, monkeypatch):
 
 
 def test_dry_run_sends_any_character_so_that_an_agent_reads_it(cluster, monkeypatch, tmp_path):
-    policy = {"kind": "NetworkPolicy", "note": "\U0001f512 \xe4\x7f\x85\u2028 \\ud83d\\udd12"}
+    metadata = {
+        "name": "db",
+        "annotations": {"note": "\U0001f512 \xe4\x7f\x85\u2028 \\ud83d\\udd12"},
+    }
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata}
     given = tmp_path / "given"
     given.write_text(json.dumps(policy))
 

@@ -11,6 +11,7 @@ import grpc
 import pytest
 
 from cli.tests.test_cluster import cluster, failing, pod
+from cli.tests.test_dry_run import POLICY
 from cli.tests.why_node import WEB
 from services.remote.tests.place import Place
 from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
@@ -140,7 +141,7 @@ async def test_status_flows_and_explain_work_without_exec(plugin, weave):
 
 @pytest.mark.slow
 async def test_drops_and_dry_run_work_without_exec(plugin, node, tmp_path):
-    (tmp_path / "policy.json").write_text('{"kind": "NetworkPolicy"}')
+    (tmp_path / "policy.json").write_text(POLICY)
 
     drops = await plugin("policy", "drops")
     await plugin("policy", "dry-run", "-n", "shop", "--node=n1", str(tmp_path / "policy.json"))
@@ -152,7 +153,7 @@ async def test_drops_and_dry_run_work_without_exec(plugin, node, tmp_path):
 
 @pytest.mark.slow
 async def test_recorded_dry_run_and_causes_of_drops_work_without_exec(plugin, node, tmp_path):
-    (file := tmp_path / "policy.json").write_text('{"kind": "NetworkPolicy"}')
+    (file := tmp_path / "policy.json").write_text(POLICY)
     node.answers["npc", "DryRun"].record.CopyFrom(answers.record())
     node.answers["npc", "DryRun"].record.edges[0].verdict = "denied"
     node.answers["npc", "ListFlows"].flows[0].state = npc_pb2.FLOW_STATE_BLOCKED
