@@ -18,6 +18,7 @@ POLICY = """\
 kind: Service
 ---
 ---
+apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: db, creationTimestamp: 2024-03-05T01:02:03Z}
 """
@@ -88,8 +89,8 @@ def test_dry_run_succeeds_where_nothing_changes(node: FakeNode, weave: Weave, fi
     ("text", "message"),
     [
         (b"a: [", "policies.yaml: document 1: line 2: did not find expected node"),
-        (b"a: 1\n---\na: b: c", "policies.yaml: document 2: line 3: mapping values are not"),
-        (b"\x00", "policies.yaml: position 0: character 0x00: special characters"),
+        (b"kind: A\n---\na: b: c", "policies.yaml: document 2: line 3: mapping values are not"),
+        (b"\x00", "policies.yaml: line 1: character 0x00: special characters"),
         (b"&a [*a]", "policies.yaml: document 1: line 1: no anchor &a"),
         (b"a: {{ b }}", "if this is a template, render it first"),
         pytest.param(b"[" * 200, "more than 100 levels", id="deep"),

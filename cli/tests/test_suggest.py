@@ -35,9 +35,9 @@ from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import join
 from weave_cli.policies.suggest.needs import Subnets
 from weave_cli.policies.suggest.policies import Block, Policy
-from weave_cli.policies.suggest.selectors import Selector
 from weave_client import Party
 from weave_model.workloads import JOB_NAME
+from weave_policy.selector import Selector
 
 
 @pytest.fixture
@@ -405,7 +405,7 @@ def test_subnets_fit_the_next_node_and_api_server_and_last_without_the_option(fa
     first = made(facts, *calls, subnets=subnets)
     text = text_of(facts, edge(pod("db"), N2, 10250), own=applied(first.text()))
 
-    assert first.remarks == []
+    assert [each for each in first.remarks if not each.startswith("DNS")] == []
     assert allows(text, pod("web"), outside("192.0.2.99"), 9100)
     assert allows(text, pod("db"), outside("192.0.2.99"), 10250)
     assert allows(text, pod("web"), outside("198.51.100.9"), 443)
@@ -457,9 +457,10 @@ def test_deny_with_the_last_priority_keeps_names_out(facts):
 
 
 def test_address_that_a_name_of_the_cluster_allows_is_not_copied(facts):
-    names = admin("git", 5, egress=[{"action": "Accept", "to": [{"domainNames": ["*.example"]}]}])
+    names = admin("git", 5, egress=[{"action": "Accept", "to": [{"domainNames": ["*.a.b"]}]}])
+    call = edge(pod("web"), outside("203.0.113.1", "git.a.b"), 443)
 
-    assert "203.0.113.1" not in text_of(facts, edge(pod("web"), GIT, 443), others=[names])
+    assert "203.0.113.1" not in text_of(facts, call, others=[names])
 
 
 def test_names_stay_within_the_limits_of_the_crd(facts):
@@ -561,6 +562,7 @@ def test_prune_keeps_dns_and_one_way_udp_and_policies_without_a_known_pod(facts)
 )
 def test_present_policy_that_allows_more_is_named(facts, rule, example):
     others = [policy("authors", {"app": "db"}, ingress=[rule]), policy("deny", {}, ingress=[])]
+    add_dns(facts)
 
     found = made(facts, edge(pod("web"), pod("db")), others=others)
 

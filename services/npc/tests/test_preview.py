@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import threading
 from typing import Any
 
@@ -122,7 +121,7 @@ async def test_pod_templates_are_judged_and_other_objects_counted():
         *[{"kind": "Service", **named}] * 40,
         policy("new", {"podSelector": {"matchLabels": {"app": "new"}}}),
     ]
-    sent = policy_files.of_text("".join(map(json.dumps, objects)))
+    sent = policy_files.of_objects(objects)
     manifests = read_manifests([Document(each.place, each.object) for each in sent], "shop")
 
     found = await preview.preview(shop(), manifests, [], delete=False)

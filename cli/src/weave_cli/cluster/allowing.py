@@ -23,7 +23,7 @@ _KEPT = dt.timedelta(days=8)
 
 
 def allow(agents: Agents, options: argparse.Namespace) -> int:
-    """The exit status is 1 if a Deny rule blocks the call in spite of the rules."""
+    """The exit status is 1 if the call stays blocked in spite of the rules."""
     port = traffic.parse(options.port)
     if not port[1]:
         raise Unusable("give a port, because a NetworkPolicy cannot allow ICMP")

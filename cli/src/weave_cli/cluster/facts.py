@@ -87,11 +87,8 @@ def read_policies(
             remarks.append(f"the present policies are not all known: {found}")
             continue
         for raw in found:
-            try:
-                policies.append(Policy(_as_written(raw)))
-            except ValueError as error:
-                unread.add(kind)
-                remarks.append(f"cannot read the {kind} {raw['metadata']['name']}: {error}")
+            policies.append(policy := Policy(_as_written(raw)))
+            remarks += (f"{policy}: {each}" for each in policy.problems[:1])
     return policies, unread
 
 

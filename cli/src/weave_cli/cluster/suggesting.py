@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import shutil
 import tempfile
@@ -55,7 +54,8 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     wishes = _wishes(agents, options, namespaces, own, remarks)
     if wishes.api_version and CLUSTER in unread:
         raise Unusable(f"rules with names could override a Deny rule: {'; '.join(remarks)}")
-    others = [each for each in present if each not in own]
+    taken = set(own)
+    others = [each for each in present if each not in taken]
     made = suggest(excused(joined, facts), facts, wishes, own, others)
     after = file.changed(made) if file else b""
     tried = _check(agents, made, default)
@@ -130,7 +130,7 @@ def _wishes(
 
 
 def _check(agents: Agents, made: Suggestion, namespace: str) -> Tried:
-    documents = policy_files.of_text("\n".join(json.dumps(each.result()) for each in made.drafts))
+    documents = policy_files.of_objects(each.result() for each in made.drafts)
     return try_on_all(agents, documents, namespace)
 
 

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import json
-import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 from weave.npc.v1 import npc_pb2
 from weave_cli.console.failure import Unusable
+from weave_cli.console.terminal import warn
 from weave_cli.console.text import printable
-from weave_cli.policies.kubernetes_yaml import MARK, MAX_BYTES, Reader, decode, number
+from weave_cli.policies.kubernetes_yaml import MARK, MAX_BYTES, Reader, decode, lines_of
+from weave_cli.policies.record import words
+from weave_policy import network_policy
+from weave_policy.files.manifests import Found, Mistake, objects_in
+from weave_policy.policy import Direction
 
 Document = npc_pb2.DryRunRequest.Document
 
@@ -30,11 +34,11 @@ _SELECTED: Mapping[str, Mapping[str, Any]] = {
     "CronJob": {"metadata": _METADATA, "spec": {"jobTemplate": _WORKLOAD}},
     **dict.fromkeys(("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job"), _WORKLOAD),
 }
-_NOT_SPACE = re.compile(r"\S")
+_MOST_NOTES = 20
 
 
 def read(paths: Sequence[str], *, recursive: bool = False) -> list[Document]:
-    """All documents as JSON. `-` is the standard input. Raises Unusable."""
+    """All documents as JSON. `-` is the standard input. It prints notes, and raises Unusable."""
     reader, left = Reader(), MAX_BYTES
     found: list[Document] = []
     try:
@@ -53,49 +57,70 @@ def read(paths: Sequence[str], *, recursive: bool = False) -> list[Document]:
     return found
 
 
-def of_text(text: str) -> list[Document]:
-    """The same for YAML in memory."""
-    return list(_documents("the suggestion", text.encode(), Reader()))
+def of_objects(objects: Iterable[object]) -> list[Document]:
+    """The same for objects in memory."""
+    return [_document("the suggestion", *each) for each in enumerate(objects, 1)]
+
+
+def checked(name: str, text: str, reader: Reader) -> Iterator[tuple[Any, list[Found]]]:
+    """Yields each document with its objects, and then prints a note for each part without an
+    effect. An empty document is None. Raises ValueError, which begins with the line."""
+    known, idle = len(reader.repeated), []
+    for at, document in enumerate(reader.documents(text)):
+        try:
+            found = [] if document is None else list(objects_in(document))
+        except Mistake as error:
+            raise ValueError(f"line {lines_of(text, [(at, error.path)])[0]}: {error}") from error
+        idle += [(at, (*each.path, "spec", way)) for each in found for way in _idle(each)]
+        yield document, found
+    notes = [
+        (n, f"a second `{key:.80}` replaces the first") for n, key, _ in reader.repeated[known:]
+    ]
+    notes += (
+        (line, f"the {path[-1]} rules have no effect, because policyTypes lacks that direction")
+        for line, (_, path) in zip(lines_of(text, idle), idle, strict=True)
+    )
+    for line, note in sorted(notes)[:_MOST_NOTES]:
+        warn(printable(f"note: {name}: line {line}: {note}"))
+    if len(notes) > _MOST_NOTES:
+        warn(f"note: {name}: {len(notes) - _MOST_NOTES} more parts have no effect")
+
+
+def _idle(found: Found) -> list[str]:
+    is_plain = found.is_policy and found.raw["kind"] == network_policy.KIND
+    spec = (is_plain and found.raw.get("spec")) or {}
+    types = spec.get("policyTypes")
+    return [each for each in Direction if types and spec.get(each) and each.title() not in types]
 
 
 def _files(path: str, recursive: bool) -> list[str]:
     if path == "-" or not Path(path).is_dir():
         return [path]
-    inside = Path(path).rglob("*") if recursive else Path(path).iterdir()
-    files = sorted(each for each in inside if each.suffix in _SUFFIXES and not each.is_dir())
+    inside = sorted(Path(path).rglob("*") if recursive else Path(path).iterdir())
+    # To open a pipe would wait for its writer.
+    files = {each: None for each in inside if each.suffix in _SUFFIXES and each.is_file()}
     if not files:
         raise Unusable(f"{path}: no file ends in {', '.join(_SUFFIXES)}; -R also reads subfolders")
+    entered = {each for each in inside if recursive and each.is_dir(follow_symlinks=False)}
+    if others := [each for each in inside if each not in files and each not in entered]:
+        names = words.few([str(each.relative_to(path)) for each in others])
+        warn(printable(f"note: {path}: not read: {names}"))
     return list(map(str, files))
 
 
 def _documents(name: str, data: bytes, reader: Reader) -> Iterator[Document]:
-    text = decode(name, data)[0].removeprefix(MARK)
     count = 1
     try:
-        for found in _json_objects(text) or reader.documents(text):
-            if found is not None:
-                as_json = json.dumps(_needed(found)).encode()
-                yield Document(place=f"{name}: document {count}", object=as_json)
+        for document, _ in checked(name, decode(name, data)[0].removeprefix(MARK), reader):
+            if document is not None:
+                yield _document(name, count, document)
             count += 1
-    except (ValueError, RecursionError) as error:
-        raise Unusable(f"{name}: document {count}: {error}") from error
+    except ValueError as error:
+        raise Unusable(f"{name}: document {count}: {printable(str(error))}") from error
 
 
-def _json_objects(text: str) -> list[object]:
-    """Objects that follow each other, as jq prints them. Empty: the text is something else."""
-    decoder = json.JSONDecoder(parse_float=number)
-    found, end = [], 0
-    with suppress(ValueError, RecursionError):
-        while start := _NOT_SPACE.search(text, end):
-            value, end = decoder.raw_decode(text, start.start())
-            found.append(value)
-            # npc refuses this one, and needs none after it.
-            if start[0] == "{" and "kind" not in value:
-                break
-            if start[0] != "{":
-                return []
-        return found
-    return []
+def _document(name: str, count: int, found: object) -> Document:
+    return Document(place=f"{name}: document {count}", object=json.dumps(_needed(found)).encode())
 
 
 def _needed(found: object) -> object:

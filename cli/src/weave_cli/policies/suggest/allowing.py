@@ -18,9 +18,9 @@ from weave_cli.policies.suggest.needs import ADDRESSES, ANYONE, Advisor, Need, S
 from weave_cli.policies.suggest.policies import (
     CALL_PREFIX,
     CLUSTER,
-    DENY,
     EGRESS,
     INGRESS,
+    PLAIN,
     STAGE,
     WAYS,
     Block,
@@ -36,9 +36,11 @@ from weave_cli.policies.suggest.rules import (
     plain_rules,
 )
 from weave_cli.policies.suggest.suggestion import subnets_of
+from weave_cli.policies.suggest.verdicts import Call, verdicts
 from weave_cli.policies.suggest.workloads import Workloads
 from weave_client import Party
 from weave_model.workloads import Workload
+from weave_policy.tiers import Judgement, Reason
 
 # With the networks of cloud metadata, and those that are not unicast.
 _NOT_PUBLIC = (
@@ -56,7 +58,7 @@ _NEVER = dt.datetime.fromtimestamp(0, dt.UTC)
 
 @dataclass(slots=True)
 class Allowance:
-    """`is_enough` is false if a Deny rule still blocks the call."""
+    """`is_enough` is false if the call stays blocked, also for only some pods."""
 
     lines: list[str] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)
@@ -130,17 +132,28 @@ class Allower:
         self, made: Allowance, own: Workload, direction: str, far: Party, needs: list[Need]
     ) -> None:
         """The first of the needs is the call."""
-        forms = [*with_example(needs[0].who.ends), *[far.domain] * bool(far.domain)]
-        hit = self._present.deciding(own, direction, forms, needs[0].port)
-        if hit and hit.rule.action == DENY:
-            made.remarks.append(f"{hit.rule} denies the call, which an administrator must change.")
+        ends = [Block.of(far.address)] if far.address else with_example(needs[0].who.ends)
+        call = Call(own, direction, ends, needs[0].port, far.domain)
+        found = verdicts(self._present, call)
+        denials = [each for each in found if not each.allowed and each.reason is Reason.RULE]
+        is_denied = len(denials) == len(found)
+        for ref, number in sorted({(each.policies[0], each.rule) for each in denials}):
+            whom = "" if is_denied else " for some of the pods or addresses"
+            made.remarks.append(
+                f"{direction} rule {number} of {ref} denies the call{whom}, "
+                "which an administrator must change."
+            )
+        # `outside` stands for what no administrator has closed.
+        if is_denied or (denials and far != Party(OUTSIDE)):
             made.is_enough = False
+        if is_denied:
             return
         drafts = list(self._policies(own, direction, far, needs))
         lines = [line for e in drafts for line in policy_text.document(e.result(with_titles=True))]
         if not self._present.isolating(own, direction):
             # The first policy of a pod would block all its other calls.
-            text = f"No NetworkPolicy restricts the {direction} of {own}, so it needs no rule yet."
+            text = self._why_no_policy(own, direction, found)
+            made.is_enough &= all(each.allowed or each in denials for each in found)
             made.remarks.append(text)
             made.lines += map(policy_text.comment, (text, *lines))
             return
@@ -155,6 +168,14 @@ class Allower:
                 f"Will age: {far.domain} gets its recorded addresses, because {why}."
             )
         made.lines += lines
+
+    def _why_no_policy(self, own: Workload, direction: str, found: set[Judgement]) -> str:
+        selecting = self._present.of_pods(self._known.present(own))
+        if not (some := [e for e in selecting if e.kind == PLAIN and direction in e.directions]):
+            return f"No NetworkPolicy restricts the {direction} of {own}, so it needs no rule yet."
+        is_open = all(each.reason is not Reason.DEFAULT_DENY for each in found)
+        advice = "It allows the call." if is_open else "Add this rule to that policy."
+        return f"{words.few(some)} restricts the {direction} of only some pods of {own}. {advice}"
 
     def _policies(
         self, own: Workload, direction: str, far: Party, needs: list[Need]

@@ -18,7 +18,6 @@ from weave_cli.policies.suggest.policies import (
     PREFIX,
     STAGE,
     WAYS,
-    Block,
     End,
     Hit,
     Path,
@@ -41,6 +40,7 @@ from weave_cli.policies.suggest.rules import (
 )
 from weave_cli.policies.suggest.selectors import Selector
 from weave_model.workloads import Workload
+from weave_policy.policy import Names, Networks
 
 DEFAULT_DENY = f"{PREFIX}default-deny"
 _LONGEST_NAME = 160
@@ -61,6 +61,12 @@ class Draft:
         """The entries that `policyTypes` gains."""
         had = self.base.directions if self.base else ()
         return [e.title() for e in self.added if e not in had and self.raw["kind"] == PLAIN]
+
+    def parsed(self) -> Policy:
+        """Returns the result as a policy."""
+        if self.base and not self.added and not self.removed:
+            return self.base
+        return Policy(self.result(), self.base.namespace if self.base else "")
 
     def result(self, *, with_titles: bool = False) -> Raw:
         """With titles, an annotation keeps the comments of the added rules."""
@@ -93,13 +99,13 @@ def allowing(
 
 def _naming(policies: Policies, own: Workload, need: Need) -> list[Hit]:
     found = policies.hits(own, EGRESS, need.who.title, need.port) if can_name(need) else []
-    return [hit for hit in found if isinstance(hit.rule.peers[hit.peer], str)]
+    return [hit for hit in found if isinstance(hit.rule.peers[hit.peer], Names)]
 
 
 def is_single(hit: Hit) -> bool:
     """Whether its peer is one address."""
     peer = hit.rule.peers[hit.peer]
-    return isinstance(peer, Block) and peer.is_single
+    return isinstance(peer, Networks) and peer.listed[0].is_host
 
 
 class Drafts:
@@ -122,7 +128,9 @@ class Drafts:
     def deny_by_default(self, namespace: str, dns: Sequence[Need], ways: Collection[str]) -> None:
         """The other new policies keep their rules for DNS, because kubectl applies this last."""
         own, everything = stranger(namespace), Selector(())
-        whole = [e for e in self._own.listed if e.subject == subject_of(namespace, everything)]
+        whole = [
+            e for e in self._own.selecting(own) if e.subject == subject_of(namespace, everything)
+        ]
         self._add(Policies(self._known, whole), own, everything, DEFAULT_DENY, dns, ways)
 
     def complete(self, own: Workload, needs: Sequence[Need], ways: Collection[str]) -> None:
@@ -190,8 +198,9 @@ class Drafts:
                     homes += fitting
                 # Workloads with the same selector share a policy.
                 added = fitting[0].added.setdefault(direction, [])
+                had = set(map(repr, added))
                 added += [
-                    e for e in plain_rules(self._known, own.namespace, lacks) if e not in added
+                    e for e in plain_rules(self._known, own.namespace, lacks) if repr(e) not in had
                 ]
         name = name.replace(PREFIX, f"{PREFIX}{own.namespace}.", 1)
         homes = self._homes(own, selector, CLUSTER) if named else []

@@ -9,19 +9,34 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import cache, reduce
 from typing import Any, NamedTuple
 
 import yaml
 
 from weave_cli.console.failure import Unusable
-from weave_cli.policies.kubernetes_yaml import MARK, Reader, decode
+from weave_cli.console.terminal import warn
+from weave_cli.console.text import printable
+from weave_cli.policies.kubernetes_yaml import (
+    MARK,
+    ODD_LINE_END,
+    Reader,
+    decode,
+    nodes,
+    refuse_line_end,
+)
+from weave_cli.policies.policy_files import checked
+from weave_cli.policies.record import words
 from weave_cli.policies.suggest import policy_text
 from weave_cli.policies.suggest.drafts import Draft
 from weave_cli.policies.suggest.policies import CLUSTER, PLAIN, Path, Policy
 from weave_cli.policies.suggest.suggestion import Suggestion
+from weave_policy.files.manifests import Found, Mistake, objects_in
 
 # Comments before the marker of the first document are about the whole file.
-_HEAD = re.compile(r"([ \t]*(#.*|\r)?\n)*(?=---)")
+_HEAD = re.compile(r"([ \t]*([#%].*|\r)?\n)*+(?=---)")
+_LAYOUT = "this command cannot change a policy with this layout"
+_DASH = re.compile(r" *-")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#[^\r\n]*")
 
 
@@ -29,6 +44,14 @@ class _Edit(NamedTuple):
     start: int
     end: int
     text: str = ""
+
+
+class _Place(NamedTuple):
+    """A policy in a text. `is_plain`: its document has no alias."""
+
+    raw: Any
+    node: Any
+    is_plain: bool
 
 
 class PolicyFile:
@@ -42,13 +65,24 @@ class PolicyFile:
         self._newline = "\r\n" if "\r\n" in self._text else "\n"
         if self._text.lstrip().startswith("{"):
             raise Unusable(f"{name}: line 1: this is JSON, and --update changes only YAML")
-        found = self._objects(self._text)
-        self.policies = [self._policy(raw, node, namespace, e) for raw, node, e in found]
+        try:
+            refuse_line_end(self._text, ODD_LINE_END)
+            objects = self._objects()
+        except ValueError as error:
+            raise Unusable(f"{name}: {printable(str(error))}") from error
+        self._places = _places(self._text, objects)
+        self.policies = [Policy(e.raw, namespace, is_editable=e.is_plain) for e in self._places]
         seen = set()
-        for policy, (_, node, _) in zip(self.policies, found, strict=True):
+        for at, policy in enumerate(self.policies):
             if str(policy) in seen and not policy.is_for_one_call:
-                raise self._error(node, f"a second {policy} would replace the first")
+                raise self._error(at, f"a second {policy} would replace the first")
+            if policy.problems:
+                raise self._error(at, printable(f"{policy}: {policy.problems[0]}"))
             seen.add(str(policy))
+        others = (each.raw for found in objects for each in found if not each.is_policy)
+        if kinds := {f"{each['kind']} ({each.get('apiVersion')})": None for each in others}:
+            text = f"these are no policies of weave-net, and stay: {words.few(list(kinds))}"
+            warn(printable(f"note: {name}: {text}"))
 
     def changed(self, suggestion: Suggestion) -> bytes:
         """The file after a suggestion that has begun with its policies."""
@@ -57,14 +91,19 @@ class PolicyFile:
         if not first and not last and not any(each.added or each.removed for each in drafts):
             return (self._mark + text).encode(self._encoding)
         text += self._newline * (bool(text) and not text.endswith("\n"))
-        text = self._edited(
-            text, lambda t, at, node: _adding(t, node, drafts[at], suggestion.notes[at])
-        )
-        if any(each.removed for each in drafts):
-            text = self._edited(text, lambda t, at, node: _removing(t, node, drafts[at]))
-        for draft, (raw, node, _) in zip(drafts, self._objects(text), strict=True):
-            if raw != draft.result():
-                raise self._error(node, "this command cannot change a policy with this layout")
+        places, notes = self._places, suggestion.notes
+        if added := [at for at, each in enumerate(drafts) if each.added]:
+            text, places = self._edited(
+                text, added, lambda t, at: _adding(t, self._places[at].node, drafts[at], notes[at])
+            )
+        if pruned := [at for at, each in enumerate(drafts) if each.removed]:
+            before = places
+            text, places = self._edited(
+                text, pruned, lambda t, at: _removing(t, before[at].node, drafts[at])
+            )
+        for at, draft in enumerate(drafts):
+            if places[at].raw != draft.result():
+                raise self._error(at, _LAYOUT)
         # The names must be open before a NetworkPolicy closes egress.
         at = head.end() if (head := _HEAD.match(text)) else 0
         first += "---\n" * bool(first and not text.startswith("---", at))
@@ -72,64 +111,58 @@ class PolicyFile:
         text = f"{text[:at]}{first}{text[at:]}{last}"
         return (self._mark + text).encode(self._encoding)
 
-    def _edited(self, text: str, edit: Callable[[str, int, Any], Iterator[_Edit]]) -> str:
-        nodes = enumerate(node for _, node, _ in self._objects(text))
-        edits = [each for at, node in nodes for each in edit(text, at, node)]
+    def _objects(self) -> list[list[Found]]:
+        """Those of each document. Raises ValueError."""
+        reader = Reader()
+        objects = [found for _, found in checked(self._name, self._text, reader)]
+        for line, key, _ in (each for each in reader.repeated if each[2] == 1):
+            raise ValueError(f"line {line}: a second `{key}`; a line with --- may be missing")
+        return objects
+
+    def _edited(
+        self, text: str, numbers: Sequence[int], edit: Callable[[str, int], Iterator[_Edit]]
+    ) -> tuple[str, list[_Place]]:
+        """The text after the edits of these policies, and all policies in it."""
+        edits: list[_Edit] = []
+        for at in numbers:
+            try:
+                edits += edit(text, at)
+            except (LookupError, ValueError) as error:
+                raise self._error(at, _LAYOUT) from error
         parts, done = list[str](), 0
         for start, end, new in sorted(edits, key=lambda each: each[:2]):
             parts += text[done:start], new.replace("\n", self._newline)
             done = max(done, end)
-        return "".join([*parts, text[done:]])
-
-    def _objects(self, text: str) -> list[tuple[Any, Any, bool]]:
-        """Each policy with its node, and whether its document has no alias."""
+        text, objects = "".join([*parts, text[done:]]), list[list[Found]]()
         try:
-            values = list(Reader().documents(text))
-            # Then a position in bytes is also one in characters.
-            nodes = list(yaml.compose_all(re.sub(r"[^\0-~]", "x", text), yaml.CSafeLoader))
-        except (ValueError, yaml.YAMLError) as error:
-            raise Unusable(f"{self._name}: {' '.join(str(error).split())}") from error
-        has_alias = "&" in text and "*" in text
-        return [
-            (*each, is_plain)
-            for value, node in zip(values, nodes, strict=True)
-            for is_plain in [not has_alias or _is_tree(node, set())]
-            for each in self._policies(value, node)
+            for document in Reader().documents(text):
+                objects.append([] if document is None else list(objects_in(document)))
+        except (ValueError, Mistake) as error:
+            count = sum(each.is_policy for found in objects for each in found)
+            at = next((each for each in numbers if each >= count), numbers[-1])
+            raise self._error(at, f"{_LAYOUT}; its result would have, in {error}") from error
+        if len(places := _places(text, objects)) != len(self._places):
+            raise self._error(numbers[0], _LAYOUT)
+        return text, places
+
+    def _error(self, at: int, text: str) -> Unusable:
+        return Unusable(f"{self._name}: line {self._places[at].node.start_mark.line + 1}: {text}")
+
+
+def _places(text: str, objects: Sequence[Sequence[Found]]) -> list[_Place]:
+    # A list may have as many keys as items.
+    places, step, has_alias = [], cache(lambda node, key: _nearest(node, (key,))), "*" in text
+    for root, found in zip(nodes(text), objects, strict=True):
+        is_plain = not has_alias or _is_tree(root)
+        places += [
+            _Place(e.raw, reduce(step, e.path, root), is_plain) for e in found if e.is_policy
         ]
-
-    def _policies(self, value: Any, node: Any) -> Iterator[tuple[Any, Any]]:
-        if value is None:
-            return
-        if not isinstance(value, dict) or not isinstance(value.get("kind"), str):
-            raise self._error(node, "this is no Kubernetes object, because it has no kind")
-        keys = [key for key, _ in node.value] if isinstance(node, yaml.MappingNode) else []
-        for at, key in enumerate(keys):
-            if key.value in (each.value for each in keys[:at]):
-                raise self._error(key, f"a second `{key.value}`; a line with --- may be missing")
-        if value["kind"] in (PLAIN, CLUSTER):
-            yield value, node
-        elif isinstance(value.get("items"), list):
-            for at, item in enumerate(value["items"]):
-                yield from self._policies(item, _nearest(node, ("items", at)))
-
-    def _policy(self, raw: Any, node: Any, namespace: str, is_editable: bool) -> Policy:
-        try:
-            return Policy(raw, namespace, is_editable=is_editable)
-        except ValueError as error:
-            steps = re.findall(r"\w+", str(error).partition(" - at ")[2])
-            steps += re.findall(r"unknown field `(.*?)`", str(error))
-            path = tuple(int(each) if each.isdecimal() else each for each in steps)
-            raise self._error(_nearest(node, path, as_key=True), str(error)) from error
-
-    def _error(self, node: Any, text: str) -> Unusable:
-        return Unusable(f"{self._name}: line {node.start_mark.line + 1}: {text}")
+    return places
 
 
-def _is_tree(node: Any, seen: set[int]) -> bool:
-    """An alias is the same node as its anchor, so a change of one would change both."""
-    is_new = id(node) not in seen
-    seen.add(id(node))
-    return is_new and all(_is_tree(each, seen) for each in _children(node))
+def _is_tree(node: Any) -> bool:
+    """A change of an anchor's value would also change that of its alias."""
+    return node.value is not None and all(map(_is_tree, _children(node)))
 
 
 def _children(node: Any) -> list[Any]:
@@ -166,13 +199,18 @@ def _next_line(text: str, at: int) -> int:
 
 
 def _dash(text: str, entry: Any) -> tuple[int, int]:
-    """The start of the line with the dash of an entry, and the column of the dash."""
-    start = entry.start_mark.index
+    """The start of the line with the dash of an entry, and the column of the dash.
+
+    Raises LookupError if the dash does not begin a line.
+    """
+    end = entry.start_mark.index
     while True:
-        start = text.rfind("\n", 0, start) + 1
-        if found := re.compile(r" *-").match(text, start):
+        start = text.rfind("\n", 0, end) + 1
+        if found := _DASH.match(text, start):
             return start, found.end() - start - 1
-        start -= 1
+        if not start or text[start:end].partition("#")[0].strip():
+            raise LookupError
+        end = start - 1
 
 
 def _lines(lines: Sequence[str], column: int) -> str:

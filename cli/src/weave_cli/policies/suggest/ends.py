@@ -52,6 +52,9 @@ class Ends:
         declared = {name: [labels] for name, labels in facts.declared.items()}
         self._names = sorted({*declared, *joined.labels, *facts.running})
         self.known = Workloads(joined, facts, declared)
+        for node in nodes.values():
+            labels = node.get("metadata", {}).get("labels", {})
+            self.known.node_labels |= dict.fromkeys(_addresses(node), labels)
 
     def client(self, word: str) -> Party:
         """For FROM."""
@@ -98,10 +101,9 @@ class Ends:
         if word == OUTSIDE:
             return Party(OUTSIDE)
         if word in self._nodes:
-            own = Facts()
-            own.add_nodes([self._nodes[word]])
-            both = own.node_addresses & self._facts.api_addresses
-            return Party(NODE, name=word, address=min(both or own.node_addresses, default=""))
+            own = _addresses(self._nodes[word])
+            both = own & self._facts.api_addresses
+            return Party(NODE, name=word, address=min(both or own, default=""))
         if block := _block(word):
             address = str(block.network.network_address if block.is_single else block.network)
             if address in self._caches:
@@ -137,6 +139,12 @@ class Ends:
         namespace, kind, name = _parts(word, self._default)
         near = (each for each in {*self._names, *self.known} if each[:2] == (namespace, name))
         return sorted(each for each in near if kind in ("", each.controller))
+
+
+def _addresses(node: Object) -> set[str]:
+    own = Facts()
+    own.add_nodes([node])
+    return own.node_addresses
 
 
 def _only(word: str, found: list[Workload]) -> Workload:

@@ -84,12 +84,9 @@ class Advisor:
         self.anyone = tuple(
             self._without_pods(e) for e in everything if e.network.version in versions
         )
-        self._resolvers: dict[Workload, tuple[Who, list[Port]]] = {}
-        for name in (each for each in known.running if each.namespace == "kube-system"):
-            for service, ports in (each for each in known.services(name) if each[0].has_dns):
-                who = Who(DNS, (name,), selector=Selector(tuple(sorted(service.selector.items()))))
-                numbers = {number for protocol, number in ports if protocol == "UDP"}
-                self._resolvers[name] = who, [(p, n) for n in numbers for p in ("TCP", "UDP")]
+        self._resolvers = _declared_resolvers(known)
+        self._guessed = {} if self._resolvers else _recorded_resolver(joined.links, known)
+        self._resolvers |= self._guessed
         self._tunnels = [e for e in known.running if e[:2] == ("kube-system", _TUNNEL)]
         self._working = {_call(link) for link in joined.links if link.connections}
         self._links: defaultdict[tuple[str, Workload], list[Link]] = defaultdict(list)
@@ -117,6 +114,19 @@ class Advisor:
         caches = ((_cache(each), _DNS_PORTS) for each in sorted(self._caches))
         resolvers = *self._resolvers.values(), *caches
         return [Need(EGRESS, who, port) for who, ports in resolvers for port in ports]
+
+    def about_dns(self) -> Iterator[str]:
+        """Yields a remark unless kube-system declares the cluster's DNS."""
+        for each in self._guessed:
+            yield (
+                f"DNS: kube-system has no Service with port 53 and pods, so the rules for DNS lead "
+                f"to {each}, which the most workloads have asked."
+            )
+        if not self.dns():
+            yield (
+                "DNS: neither kube-system nor the record has DNS pods, so only recorded lookups "
+                "have a rule. Add others with `policy allow FROM SERVER 53/udp`."
+            )
 
     def is_allowed_again(self, link: Link) -> bool:
         """Whether a call to the API server gets a rule although the policies lack one now.
@@ -267,6 +277,39 @@ class Advisor:
     def _without_pods(self, block: Block) -> Block:
         inside = (e.network for e in self._ranges if is_within(e.network, block.network))
         return Block(block.network, tuple(each for each in inside if each != block.network))
+
+
+def _declared_resolvers(known: Workloads) -> dict[Workload, tuple[Who, list[Port]]]:
+    return {
+        name: _resolver(name, [n for protocol, n in ports if protocol == "UDP"], service)
+        for name in known.running
+        if name.namespace == "kube-system"
+        for service, ports in known.services(name)
+        if service.has_dns
+    }
+
+
+def _recorded_resolver(
+    links: Iterable[Link], known: Workloads
+) -> dict[Workload, tuple[Who, list[Port]]]:
+    """It has answered the most workloads on UDP 53, or behind that port of a Service."""
+    clients: defaultdict[tuple[Workload, int], set[Workload]] = defaultdict(set)
+    for link in links:
+        if link.connections and link.protocol == "UDP" and link.destination.kind == POD:
+            clients[known.of(link.destination), link.port].add(known.of(link.source))
+    for name, number in sorted(clients, key=lambda each: (-len(clients[each]), each)):
+        for service, _ in known.services(name):
+            ways = zip(service.ports, service.targets_in(known.running[name]), strict=True)
+            if (53, ("UDP", number)) in ways:
+                return {name: _resolver(name, [number], service)}
+        if number == 53:
+            return {name: (Who(DNS, (name,)), list(_DNS_PORTS))}
+    return {}
+
+
+def _resolver(name: Workload, numbers: Sequence[int], service: Service) -> tuple[Who, list[Port]]:
+    who = Who(DNS, (name,), selector=Selector(tuple(sorted(service.selector.items()))))
+    return who, [(protocol, number) for number in numbers for protocol in ("TCP", "UDP")]
 
 
 def dns_caches(joined: Joined, facts: Facts) -> set[str]:

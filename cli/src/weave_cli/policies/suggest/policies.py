@@ -1,37 +1,46 @@
-"""Reads policies that exist, and finds the parts of their rules that allow a connection.
+"""Finds the parts of policies that allow the connections of workloads.
 
-This decides only which rules to write or to list. The dry run of the nodes checks the result.
+`weave_policy` reads and matches them, as it does for npc. This adds the place of each part in its
+object, and indexes for thousands of them.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple
+from functools import cached_property, lru_cache
+from typing import Any, NamedTuple
 
-import msgspec
-
-from weave_cli.policies.record.facts import Labels, Object, Port
+from weave_cli.policies.record.facts import Object, Port
 from weave_cli.policies.suggest.selectors import Index, Selector
-from weave_cli.policies.suggest.workloads import NAMESPACE_NAME, OF_NAMESPACE, Workloads
-from weave_model.workloads import Workload
+from weave_cli.policies.suggest.workloads import NAMESPACE_NAME, Workloads
+from weave_model.prefix import Family, Prefix
+from weave_model.workloads import JOB_NAME, Workload, stable_labels
+from weave_policy import cluster_policy, network_policy
+from weave_policy import policy as model
+from weave_policy.facts import Pod, Protocol
+from weave_policy.files.manifests import parse_policy, without_nulls
+from weave_policy.files.schemas import Path as Path  # noqa: PLC0414 - rules are listed by it
+from weave_policy.groups import is_member
+from weave_policy.policy import Names, Networks, Nodes, Peer, PodGroup, PortName, PortRange, Tier
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-# The keys and positions that lead to a value.
-Path = tuple[str | int, ...]
+# None stands for all ports.
+Ports = PortRange | PortName | None
 
-PLAIN, CLUSTER = "NetworkPolicy", "ClusterNetworkPolicy"
+PLAIN, CLUSTER = network_policy.KIND, cluster_policy.KIND
 INGRESS, EGRESS = "ingress", "egress"
 # The key of the peers in a rule.
 WAYS = {INGRESS: "from", EGRESS: "to"}
-ACCEPT, DENY, PASS = "Accept", "Deny", "Pass"
-STAGE = "policy.weave-net.io/stage"
+ACCEPT, DENY, PASS = model.Action.ACCEPT, model.Action.DENY, model.Action.PASS
+STAGE = model.ANNOTATION
 # So `kubectl apply` replaces no policy that a person has written.
 PREFIX = "suggested-"
 # That of the policies for one call. They get no further rule, so that a second run replaces none.
 CALL_PREFIX = "weave-allow-"
+_PROTOCOLS = {each.value: each for each in Protocol}
 
 
 class Block(NamedTuple):
@@ -41,7 +50,8 @@ class Block(NamedTuple):
     exceptions: tuple[Network, ...] = ()
 
     @classmethod
-    def of(cls, cidr: str, exceptions: Iterable[str] = ()) -> Block:
+    @lru_cache(1 << 16)
+    def of(cls, cidr: str, exceptions: tuple[str, ...] = ()) -> Block:
         """Raises ValueError."""
         first, *rest = (ipaddress.ip_network(each, strict=False) for each in (cidr, *exceptions))
         return cls(first, tuple(rest))
@@ -58,11 +68,17 @@ class Block(NamedTuple):
 
     def contains(self, other: Block) -> bool:
         """Whether it has all addresses of the other one."""
-        return is_within(other.network, self.network) and all(
-            any(is_within(hole, each) for each in other.exceptions)
-            for hole in self.exceptions
-            if hole.version == other.network.version and hole.overlaps(other.network)
-        )
+        return as_peer(self).covers(as_peer(other))
+
+
+@lru_cache(1 << 16)
+def as_peer(block: Block) -> Networks:
+    """Returns the same addresses as a rule has them."""
+    first, *holes = (
+        Prefix(Family(each.version), int(each.network_address), each.prefixlen)
+        for each in (block.network, *block.exceptions)
+    )
+    return Networks((first,), tuple(holes))
 
 
 def is_within(inner: Network, outer: Network) -> bool:
@@ -79,110 +95,9 @@ def with_example(ends: Sequence[End]) -> Sequence[End]:
     return [each for each in ends if not isinstance(each, str)] or [Block.of("198.51.100.1")]
 
 
-class _Strict(msgspec.Struct, rename="camel", forbid_unknown_fields=True, kw_only=True):
-    """A mistyped key would turn a rule into one that allows everything."""
-
-
-class _Expression(_Strict):
-    key: str
-    operator: Literal["In", "NotIn", "Exists", "DoesNotExist"]
-    values: list[str] | None = None
-
-
-class _Selector(_Strict):
-    match_labels: dict[str, str] | None = None
-    match_expressions: list[_Expression] | None = None
-
-
-class _Pods(_Strict):
-    namespace_selector: _Selector | None = None
-    pod_selector: _Selector | None = None
-
-
-class _Block(_Strict):
-    cidr: str
-    exceptions: list[str] | None = msgspec.field(name="except", default=None)
-
-
-class _Peer(_Pods):
-    ip_block: _Block | None = None
-    # Those of a ClusterNetworkPolicy.
-    namespaces: _Selector | None = None
-    pods: _Pods | None = None
-    nodes: _Selector | None = None
-    networks: list[str] = []
-    domain_names: list[str] = []
-
-
-class _Port(_Strict):
-    protocol: Literal["TCP", "UDP", "SCTP"] | None = None
-    port: int | str | None = None
-    end_port: int | None = None
-
-
-class _Range(_Strict):
-    start: int
-    end: int
-
-
-class _Number(_Strict):
-    number: int | None = None
-    range: _Range | None = None
-
-
-class _Destination(_Strict):
-    destination_port: _Number | None = None
-
-
-class _Protocol(_Strict):
-    tcp: _Destination | None = None
-    udp: _Destination | None = None
-    sctp: _Destination | None = None
-    destination_named_port: str | None = None
-
-
-class _Rule(_Strict):
-    sources: list[_Peer] | None = msgspec.field(name="from", default=None)
-    to: list[_Peer] | None = None
-    ports: list[_Port] | None = None
-    name: str = ""
-    action: Literal["Accept", "Deny", "Pass"] = "Accept"
-    protocols: list[_Protocol] | None = None
-
-
-class _Spec(_Strict):
-    pod_selector: _Selector | None = None
-    policy_types: list[Literal["Ingress", "Egress"]] | None = None
-    ingress: list[_Rule] | None = None
-    egress: list[_Rule] | None = None
-    subject: _Peer | None = None
-    tier: str = ""
-    priority: int = 0
-
-
-class _Metadata(msgspec.Struct):
-    name: str
-    namespace: str | None = None
-    annotations: dict[str, str] | None = None
-
-
-class _Policy(msgspec.Struct):
-    metadata: _Metadata
-    spec: _Spec | None = None
-
-
-class Ports(NamedTuple):
-    """An entry of a rule. Without a protocol, it is about all."""
-
-    protocol: str = ""
-    first: int = 0
-    last: int = 65535
-    name: str = ""
-
-    def has(self, port: Port, named: Mapping[str, int]) -> bool:
-        """`named` are the ports of the server."""
-        is_in = named.get(self.name) == port[1] if self.name else self.first <= port[1] <= self.last
-        return is_in and self.protocol in ("", port[0])
+def has_port(entry: Ports, port: Port, server: Pod | None) -> bool:
+    """Tells whether an entry of a rule is about a port, which the server may have named."""
+    return entry is None or model.is_port(entry, _PROTOCOLS.get(port[0]), port[1], server)
 
 
 @dataclass(eq=False, slots=True)
@@ -192,9 +107,9 @@ class Rule:
     policy: Policy
     direction: str
     at: int
-    action: str
-    # None: all. A selector of nodes is missing.
-    peers: dict[Path, Selector | Block | str | None]
+    action: model.Action
+    # None: all. Each has one block or one name.
+    peers: dict[Path, Peer | None]
     ports: dict[Path, Ports]
     # It selects nodes or single pods, so workloads do not tell whether it is used.
     is_opaque: bool
@@ -212,42 +127,46 @@ class Hit(NamedTuple):
 
 
 class Policy:
-    """`namespace` is for an object without one. Raises ValueError, with a path after ` - at `."""
+    """`namespace` is for an object without one. A part that npc cannot read fails closed."""
 
     def __init__(self, raw: Object, namespace: str = "", *, is_editable: bool = True) -> None:
-        found = msgspec.convert(raw, _Policy)
-        spec = found.spec or _Spec()
-        self.raw, self.is_editable = raw, is_editable
-        self.kind: str = raw["kind"]
-        self.name, self.annotations = found.metadata.name, found.metadata.annotations or {}
-        self.is_admin, self.priority = self.kind == CLUSTER and spec.tier == "Admin", spec.priority
-        if self.kind == PLAIN:
-            namespace = found.metadata.namespace or namespace
-            self.subject = _pods(_Pods(pod_selector=spec.pod_selector), namespace)
-            implied = {INGRESS, EGRESS} if spec.egress else {INGRESS}
-            self.directions = {each.lower() for each in spec.policy_types or ()} or implied
-        else:
-            self.subject = _group(spec.subject or _Peer(), "")
-            self.directions = {each for each in WAYS if getattr(spec, each)} or {EGRESS}
+        self.raw, self.plain, self.is_editable = raw, without_nulls(raw), is_editable
+        self.parsed, self.problems = parse_policy(self.plain, namespace)
+        self.kind, _, self.name = self.parsed.ref
+        self.annotations = self.plain["metadata"].get("annotations", {})
+        self.is_admin, self.priority = self.parsed.tier is Tier.ADMIN, self.parsed.priority
+        self.subject = _by_name(self.parsed.subject)
         # That of a ClusterNetworkPolicy is empty, unless its subject names one.
-        self.namespace = dict(self.subject.labels).get(OF_NAMESPACE + NAMESPACE_NAME, "")
-        self.rules = [
-            self._rule(direction, at, each)
-            for direction in WAYS
-            for at, each in enumerate(getattr(spec, direction) or ())
-            if direction in self.directions
-        ]
-        self._peers = {direction: _Peers() for direction in self.directions}
-        for rule in self.rules:
-            self._peers[rule.direction].add(rule)
+        self.namespace = namespace_of(self.subject)
+        listed = {e.value: self.parsed.rules(e) for e in model.Direction}
+        self._listed = {way: rules for way, rules in listed.items() if rules is not None}
+        self.directions = set(self._listed) or {EGRESS}
 
     def __str__(self) -> str:
-        return f"{self.kind} {f'{self.namespace}/' * (self.kind == PLAIN)}{self.name}"
+        return str(self.parsed.ref)
+
+    @cached_property
+    def rules(self) -> list[Rule]:
+        """Those that have an effect."""
+        return [
+            self._rule(w, *each) for w, rules in self._listed.items() for each in enumerate(rules)
+        ]
+
+    @cached_property
+    def has_blocks(self) -> bool:
+        """Whether a rule has addresses."""
+        return any(each.lengths for each in self._peers.values())
+
+    @cached_property
+    def keys(self) -> set[str]:
+        """Those of the labels by which it selects pods."""
+        return {e.key for group in model.pod_groups(self.parsed) for e in group.pods.requirements}
 
     @property
     def is_suggested(self) -> bool:
-        """Whether its name says that these commands have written it."""
-        return self.name.startswith((PREFIX, CALL_PREFIX)) and bool(self.namespace)
+        """Whether its name says that these commands have written it, and npc can read it."""
+        is_ours = self.name.startswith((PREFIX, CALL_PREFIX))
+        return is_ours and bool(self.namespace) and not self.problems
 
     @property
     def is_for_one_call(self) -> bool:
@@ -260,31 +179,52 @@ class Policy:
         """`own` is a workload that it selects."""
         if direction in self.directions:
             server = own if direction == INGRESS else end
-            named = known.named_ports(server) if isinstance(server, Workload) else {}
+            pod = known.pods(server)[0] if isinstance(server, Workload) else None
             for rule, peer in self._peers[direction].find(known, end):
                 for path, ports in rule.ports.items():
-                    if ports.has(port, named):
+                    if has_port(ports, port, pod):
                         yield Hit(rule, peer, path)
 
-    def _rule(self, direction: str, at: int, rule: _Rule) -> Rule:
-        way, peers = WAYS[direction], dict[Path, Selector | Block | str | None]()
-        listed = rule.sources if direction == INGRESS else rule.to
-        try:
-            if (rule.to if direction == INGRESS else rule.sources) is not None:
-                raise ValueError(f"the peers of a rule for {direction} belong below `{way}`")
-            for number, peer in enumerate(listed or ()):
-                for path, found in _entries(peer, self.namespace if self.kind == PLAIN else ""):
-                    peers[way, number, *path] = found
-        except ValueError as error:
-            raise ValueError(f"{error} - at `$.spec.{direction}[{at}]`") from error
-        ports = dict(_ports(rule)) or {(): Ports()}
-        is_opaque = any(each.nodes is not None for each in listed or ()) or any(
-            isinstance(each, Selector) and each.is_per_pod
+    @cached_property
+    def _peers(self) -> dict[str, _Peers]:
+        return {w: _Peers(e for e in self.rules if e.direction == w) for w in self.directions}
+
+    def _rule(self, direction: str, at: int, rule: model.Rule) -> Rule:
+        way, field = WAYS[direction], "ports" if self.kind == PLAIN else "protocols"
+        peers: dict[Path, Peer | None] = {}
+        if self.problems:
+            # What npc makes of it has no place in the object.
+            parts = (part for each in rule.peers or () for part in _single(each))
+            peers |= {(way, number): each for number, each in enumerate(parts)}
+            ports: Iterable[Ports] = rule.ports or ()
+        else:
+            raw, is_plain = self.plain["spec"][direction][at], self.kind == PLAIN
+            for number, each in enumerate(raw.get(way, ())):
+                peers |= {(way, number, *path): peer for path, peer in self._entries(each)}
+            parse = network_policy.parse_port if is_plain else cluster_policy.parse_port
+            ports = map(parse, raw.get(field, ()))
+        is_opaque = bool(self.problems) or any(
+            isinstance(each, Nodes) or (isinstance(each, PodGroup) and is_per_pod(each))
             for each in (self.subject, *peers.values())
         )
         return Rule(
-            self, direction, at, rule.action, peers if listed else {(): None}, ports, is_opaque
+            self,
+            direction,
+            at,
+            rule.action,
+            {(): None} if rule.peers is None else peers,
+            {(): None} if rule.ports is None else {(field, n): e for n, e in enumerate(ports)},
+            is_opaque,
         )
+
+    def _entries(self, raw: Object) -> Iterator[tuple[Path, Peer]]:
+        if self.kind == PLAIN:
+            yield (), _single(network_policy.parse_peer(raw, self.namespace))[0]
+        elif key := next((each for each in ("networks", "domainNames") if each in raw), ""):
+            for at, each in enumerate(raw[key]):
+                yield (key, at), cluster_policy.parse_peer({key: [each]})
+        else:
+            yield (), _single(cluster_policy.parse_peer(raw))[0]
 
 
 class Policies:
@@ -294,6 +234,7 @@ class Policies:
         self.known = known
         self.listed = list(listed)
         self._index = Index[Policy]()
+        self._whole: dict[Workload, list[Policy]] = {}
         self._selecting: dict[Workload, list[Policy]] = {}
         for policy in self.listed:
             self._index.add(policy.subject, policy)
@@ -301,14 +242,22 @@ class Policies:
     def selecting(self, own: Workload) -> list[Policy]:
         """Those that select some of its pods, by their priorities."""
         if own not in self._selecting:
-            found = self._index.find(self.known.labels(own))
-            self._selecting[own] = sorted(found, key=lambda each: (each.priority, each.name))
+            self._selecting[own] = self.of_pods(self.known.pods(own))
         return self._selecting[own]
 
+    def of_pods(self, pods: Sequence[Pod]) -> list[Policy]:
+        """Those that select any of these pods, by their priorities."""
+        found = self._index.find(pods, self.known.namespaces)
+        return sorted(found, key=lambda each: (each.priority, each.name))
+
     def selecting_all(self, own: Workload) -> list[Policy]:
-        """Those that select all of its pods."""
-        labels = self.known.labels(own)
-        return [each for each in self.selecting(own) if all(map(each.subject.matches, labels))]
+        """Those that select all of its pods: the next ones, and those that run."""
+        if own not in self._whole:
+            pods, near = (*self.known.pods(own), *self.known.present(own)), self.known.namespaces
+            self._whole[own] = [
+                e for e in self.selecting(own) if all(is_member(p, e.subject, near) for p in pods)
+            ]
+        return self._whole[own]
 
     def isolating(self, own: Workload, direction: str) -> list[Policy]:
         """The NetworkPolicies that deny its pods whatever no rule allows."""
@@ -316,68 +265,78 @@ class Policies:
 
     def hits(self, own: Workload, direction: str, end: End, port: Port) -> list[Hit]:
         """Those in all rules that accept, but not in the Baseline tier."""
-        counting = (each for each in self.selecting(own) if each.kind == PLAIN or each.is_admin)
-        found = (hit for e in counting for hit in e.hits(self.known, own, direction, end, port))
-        return [hit for hit in found if hit.rule.action == ACCEPT]
+        counting = [each for each in self.selecting(own) if each.kind == PLAIN or each.is_admin]
 
-    def deciding(
-        self, own: Workload, direction: str, ends: Sequence[End], port: Port
-    ) -> Hit | None:
-        """The rule of a ClusterNetworkPolicy that decides about one of these forms of an end."""
-        for is_admin in (True,) if self.isolating(own, direction) else (True, False):
-            tier = (e for e in self.selecting(own) if e.kind == CLUSTER and e.is_admin is is_admin)
-            for policy in tier:
-                hits = [
-                    e for end in ends for e in policy.hits(self.known, own, direction, end, port)
-                ]
-                if (hit := min(hits, key=lambda e: e.rule.at, default=None)) is None:
-                    continue
-                if hit.rule.action in (ACCEPT, DENY):
-                    return hit
-                break
-        return None
+        def accepting(end: End) -> list[Hit]:
+            found = (hit for e in counting for hit in e.hits(self.known, own, direction, end, port))
+            return [hit for hit in found if hit.rule.action is ACCEPT]
+
+        if not isinstance(end, Workload) or not any(each.has_blocks for each in counting):
+            return accepting(end)
+        # Blocks match pods, too. They stand for a workload if they have each address it can get.
+        by_range = [accepting(Block.of(each)) for each in self.known.ranges]
+        by_block = (hit for hits in by_range for hit in hits if hit.peer and all(by_range))
+        return [*accepting(end), *by_block]
 
 
 class _Peers:
     """Those of one direction of a policy. A server may have thousands."""
 
-    def __init__(self) -> None:
+    def __init__(self, rules: Iterable[Rule]) -> None:
         self._all: list[tuple[Rule, Path]] = []
         self._pods = Index[tuple[Rule, Path]]()
-        self._others: defaultdict[Network | str, list[tuple[Rule, Path]]] = defaultdict(list)
-        self._lengths: set[int] = set()
-
-    def add(self, rule: Rule) -> None:
-        for path, peer in rule.peers.items():
-            if peer is None:
-                self._all.append((rule, path))
-            elif isinstance(peer, Selector):
-                self._pods.add(peer, (rule, path))
-            elif isinstance(peer, Block):
-                self._others[peer.network].append((rule, path))
-                self._lengths.add(peer.network.prefixlen)
-            else:
-                self._others[peer].append((rule, path))
+        # By the length and the leading bits of a block, or by a name.
+        self._others: defaultdict[object, list[tuple[Rule, Path]]] = defaultdict(list)
+        self.lengths: set[int] = set()
+        for rule in rules:
+            for path, peer in rule.peers.items():
+                if peer is None:
+                    self._all.append((rule, path))
+                elif isinstance(peer, PodGroup):
+                    self._pods.add(peer, (rule, path))
+                elif isinstance(peer, Networks):
+                    self._others[_start(peer.listed[0], peer.listed[0].length)].append((rule, path))
+                    self.lengths.add(peer.listed[0].length)
+                elif isinstance(peer, Names):
+                    self._others[peer.patterns[0]].append((rule, path))
 
     def find(self, known: Workloads, end: End) -> Iterator[tuple[Rule, Path]]:
         yield from self._all
         if isinstance(end, Workload):
-            yield from self._pods.find(known.labels(end))
+            yield from self._pods.find(known.pods(end), known.namespaces)
         elif isinstance(end, Block):
-            for length in (each for each in self._lengths if each <= end.network.prefixlen):
-                for rule, path in self._others.get(end.network.supernet(new_prefix=length), ()):
-                    if isinstance(block := rule.peers[path], Block) and block.contains(end):
+            wanted = as_peer(end)
+            for length in (each for each in self.lengths if each <= wanted.listed[0].length):
+                for rule, path in self._others.get(_start(wanted.listed[0], length), ()):
+                    if isinstance(peer := rule.peers[path], Networks) and peer.covers(wanted):
                         yield rule, path
         else:
             wildcards = (f"*{end[at:]}" for at, letter in enumerate(end) if letter == ".")
             for name in dict.fromkeys((end, *wildcards)):
-                yield from self._others.get(name, ())
+                for rule, path in self._others.get(name, ()):
+                    if isinstance(peer := rule.peers[path], Names) and peer.matches(end):
+                        yield rule, path
 
 
-def subject_of(namespace: str, selector: Selector) -> Selector:
+def subject_of(namespace: str, selector: Selector) -> PodGroup:
     """As `Policy.subject` has these pods."""
-    labels: Labels = {OF_NAMESPACE + NAMESPACE_NAME: namespace, **dict(selector.labels)}
-    return Selector(tuple(sorted(labels.items())), selector.present, selector.absent)
+    return PodGroup(namespace, selector.parsed)
+
+
+def namespace_of(group: PodGroup) -> str:
+    """Returns the only namespace in which a group can have pods. Empty: there are several."""
+    if isinstance(group.namespaces, str):
+        return group.namespaces
+    named = (
+        e for e in group.namespaces.requirements if (e.key, e.operator) == (NAMESPACE_NAME, "In")
+    )
+    return min((min(each.values) for each in named if len(each.values) == 1), default="")
+
+
+def is_per_pod(group: PodGroup) -> bool:
+    """Tells whether it looks at a label that differs between the pods of a workload."""
+    keys = {each.key for each in group.pods.requirements} - {JOB_NAME}
+    return len(stable_labels(Workload("", "", ""), dict.fromkeys(keys, ""))) < len(keys)
 
 
 def value_at(raw: Any, path: Path) -> Any:
@@ -387,51 +346,20 @@ def value_at(raw: Any, path: Path) -> Any:
     return raw
 
 
-def _entries(peer: _Peer, namespace: str) -> Iterator[tuple[Path, Selector | Block | str]]:
-    if peer.ip_block:
-        yield (), Block.of(peer.ip_block.cidr, peer.ip_block.exceptions or ())
-    elif peer.networks or peer.domain_names:
-        yield from ((("networks", at), Block.of(each)) for at, each in enumerate(peer.networks))
-        for at, name in enumerate(peer.domain_names):
-            yield ("domainNames", at), name.lower().removesuffix(".")
-    elif peer.nodes is None:
-        yield (), _group(peer, namespace)
+def _by_name(group: PodGroup) -> PodGroup:
+    """A selector that only names a namespace becomes that name, which an index can use."""
+    where = group.namespaces
+    is_name = not isinstance(where, str) and len(where.requirements) == 1 and namespace_of(group)
+    return PodGroup(namespace_of(group), group.pods) if is_name else group
 
 
-def _group(peer: _Peer, namespace: str) -> Selector:
-    if peer.namespaces is not None:
-        return _pods(_Pods(namespace_selector=peer.namespaces), "")
-    return _pods(peer.pods or peer, namespace)
+def _single(peer: Peer) -> Sequence[Peer]:
+    if isinstance(peer, Networks) and not peer.holes:
+        return [Networks((each,)) for each in peer.listed]
+    if isinstance(peer, Names):
+        return [Names((each,)) for each in peer.patterns]
+    return [_by_name(peer) if isinstance(peer, PodGroup) else peer]
 
 
-def _pods(pods: _Pods, namespace: str) -> Selector:
-    own = _Selector(match_labels={NAMESPACE_NAME: namespace} if namespace else {})
-    both = (OF_NAMESPACE, pods.namespace_selector or own), ("", pods.pod_selector or _Selector())
-    labels = [(at + k, v) for at, each in both for k, v in (each.match_labels or {}).items()]
-    by_operator: defaultdict[str, list[tuple[str, frozenset[str]]]] = defaultdict(list)
-    for start, selector in both:
-        for each in selector.match_expressions or ():
-            by_operator[each.operator].append((start + each.key, frozenset(each.values or ())))
-    return Selector(
-        tuple(sorted(labels)),
-        present=tuple(key for key, _ in by_operator["Exists"]),
-        absent=tuple(key for key, _ in by_operator["DoesNotExist"]),
-        among=tuple(by_operator["In"]),
-        outside=tuple(by_operator["NotIn"]),
-    )
-
-
-def _ports(rule: _Rule) -> Iterator[tuple[Path, Ports]]:
-    for at, entry in enumerate(rule.ports or ()):
-        ports = Ports(entry.protocol or "TCP")
-        if isinstance(entry.port, int):
-            ports = ports._replace(first=entry.port, last=entry.end_port or entry.port)
-        yield ("ports", at), ports._replace(name=entry.port if isinstance(entry.port, str) else "")
-    for at, each in enumerate(rule.protocols or ()):
-        ports = Ports(name=each.destination_named_port or "")
-        for protocol, destination in {"TCP": each.tcp, "UDP": each.udp, "SCTP": each.sctp}.items():
-            if destination is not None:
-                port = destination.destination_port or _Number()
-                span = port.range or _Range(start=port.number or 0, end=port.number or 65535)
-                ports = Ports(protocol, span.start, span.end)
-        yield ("protocols", at), ports
+def _start(block: Prefix, length: int) -> tuple[int, int]:
+    return length, block.address >> max(0, block.family.octets * 8 - length)

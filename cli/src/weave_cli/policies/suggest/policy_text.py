@@ -78,7 +78,7 @@ def keep_titles(raw: Raw, rules: Iterable[NewRule]) -> None:
 
 def titles_of(raw: Object) -> dict[str, str]:
     """What the annotation has."""
-    text = (raw["metadata"].get("annotations") or {}).get(TITLES, "")
+    text = (raw["metadata"].get("annotations") or {}).get(TITLES) or ""
     return dict(re.findall(r"(?m)^(\S+ \S+) (.+)$", text))
 
 

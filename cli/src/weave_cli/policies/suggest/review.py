@@ -20,6 +20,8 @@ from weave_cli.policies.suggest.policies import (
     Policies,
     Policy,
     Rule,
+    has_port,
+    is_per_pod,
     value_at,
 )
 from weave_model.workloads import Workload
@@ -55,7 +57,7 @@ class Review:
 
     def is_idle(self, policy: Policy) -> bool:
         """Whether it selects no known workload. Nothing then tells which rules it needs."""
-        return policy not in self._selecting and not policy.subject.is_per_pod
+        return policy not in self._selecting and not is_per_pod(policy.subject)
 
     def unused(self, policy: Policy) -> Iterator[tuple[Path, str]]:
         """Whole rules, or single peers and ports, each with a text."""
@@ -66,7 +68,7 @@ class Review:
             near = {each[:2] for each in self._used[rule]}
             unused = (e if e[:2] in near else e[:2] for e in parts if e not in self._used[rule])
             for path in dict.fromkeys(unused):
-                shown = policy_text.inline(value_at(policy.raw, (*start, *path)))
+                shown = policy_text.inline(value_at(policy.plain, (*start, *path)))
                 yield (*start, *path), f"{'a part of ' * bool(path)}{rule}: {shown}"
 
     def ageing(self) -> Iterator[str]:
@@ -124,8 +126,8 @@ class Review:
             declared |= dict.fromkeys(ports, f"the Service {service.name}")
         rules = (rule for policy in self._result.selecting(own) for rule in policy.rules)
         opened = {e for rule in rules if rule.direction == INGRESS for e in rule.ports.values()}
-        named = self._known.named_ports(own)
-        return {p: text for p, text in declared.items() if not any(e.has(p, named) for e in opened)}
+        pod = self._known.pods(own)[0]
+        return {p: t for p, t in declared.items() if not any(has_port(e, p, pod) for e in opened)}
 
     def _attempts(self) -> Iterator[str]:
         """A blocked client is a matter of the client's policy, so a port scan fills no other."""

@@ -107,13 +107,13 @@ def empty_policy(namespace: str, name: str, selector: Selector) -> Raw:
         "apiVersion": "networking.k8s.io/v1",
         "kind": PLAIN,
         "metadata": {"name": name, "namespace": namespace},
-        "spec": {"podSelector": _selector(selector), "policyTypes": []},
+        "spec": {"podSelector": selector.raw(), "policyTypes": []},
     }
 
 
 def empty_name_policy(namespace: str, name: str, selector: Selector, api_version: str) -> Raw:
     """A ClusterNetworkPolicy without rules."""
-    pods = {"namespaceSelector": _namespace(namespace), "podSelector": _selector(selector)}
+    pods = {"namespaceSelector": _namespace(namespace), "podSelector": selector.raw()}
     spec = {"tier": "Admin", "priority": LAST_PRIORITY, "subject": {"pods": pods}}
     return {"apiVersion": api_version, "kind": CLUSTER, "metadata": {"name": name}, "spec": spec}
 
@@ -132,18 +132,11 @@ def _peer(known: Workloads, namespace: str, end: End, selector: Selector | None)
     if end == ANY_POD:
         return {"namespaceSelector": {}}
     other = {"namespaceSelector": _namespace(end.namespace)} if end.namespace != namespace else {}
-    return other | {"podSelector": _selector(selector or known.selectors.of(end))}
+    return other | {"podSelector": (selector or known.selectors.of(end)).raw()}
 
 
 def _namespace(name: str) -> Raw:
-    return _selector(Selector(((NAMESPACE_NAME, name),)))
-
-
-def _selector(selector: Selector) -> Raw:
-    wanted = [{"key": key, "operator": "Exists"} for key in selector.present]
-    wanted += [{"key": key, "operator": "DoesNotExist"} for key in selector.absent]
-    found = {"matchLabels": dict(selector.labels), "matchExpressions": wanted}
-    return {key: value for key, value in found.items() if value}
+    return Selector(((NAMESPACE_NAME, name),)).raw()
 
 
 def _order(end: End) -> tuple[object, ...]:

@@ -6,11 +6,15 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache, partial
-from typing import Generic, TypeVar
+from functools import cache, cached_property, partial
+from typing import Any, Generic, TypeVar
 
 from weave_cli.policies.record.facts import Labels
-from weave_model.workloads import JOB_NAME, Workload, stable_labels
+from weave_model.workloads import JOB_NAME, Workload
+from weave_policy import selector as model
+from weave_policy.facts import Pod
+from weave_policy.groups import GroupIndex, is_member
+from weave_policy.policy import PodGroup
 
 T = TypeVar("T")
 
@@ -33,15 +37,13 @@ _PASSING_VALUE = re.compile(
 _GENERATED = re.compile(r"-(v?\d+|(?=[a-f]*\d)[0-9a-f]{7,})$")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Selector:
-    """`among` and `outside` are the operators In and NotIn."""
+    """The labels that a new policy asks for, in the order in which it lists them."""
 
     labels: tuple[tuple[str, str], ...]
     present: tuple[str, ...] = ()
     absent: tuple[str, ...] = ()
-    among: tuple[tuple[str, frozenset[str]], ...] = ()
-    outside: tuple[tuple[str, frozenset[str]], ...] = ()
 
     @property
     def doubt(self) -> str:
@@ -56,45 +58,42 @@ class Selector:
         keys = ", ".join(doubtful)
         return keys and f"Check that the next release or run keeps the value of {keys}."
 
-    @property
-    def is_per_pod(self) -> bool:
-        """Whether it needs a label that differs between the pods of a workload."""
-        keys = {key for key, _ in (*self.labels, *self.among)}.union(self.present) - {JOB_NAME}
-        return len(stable_labels(Workload("", "", ""), dict.fromkeys(keys, ""))) < len(keys)
+    @cached_property
+    def parsed(self) -> model.Selector:
+        """npc reads it so."""
+        return model.parse_selector(self.raw())
 
-    def matches(self, labels: Labels) -> bool:
-        """Whether it selects a pod."""
-        return (
-            all(labels.get(key) == value for key, value in self.labels)
-            and all(key in labels for key in self.present)
-            and not any(key in labels for key in self.absent)
-            and all(labels.get(key) in values for key, values in self.among)
-            and not any(labels.get(key) in values for key, values in self.outside)
-        )
+    def raw(self) -> dict[str, Any]:
+        """Returns it as a policy has it."""
+        wanted = [{"key": key, "operator": "Exists"} for key in self.present]
+        wanted += [{"key": key, "operator": "DoesNotExist"} for key in self.absent]
+        found = {"matchLabels": dict(self.labels), "matchExpressions": wanted}
+        return {key: value for key, value in found.items() if value}
 
 
 class Index(Generic[T]):
-    """Finds the selectors that match a pod, without trying all of them."""
+    """Finds the items whose groups have a pod, without trying all of them."""
 
     def __init__(self) -> None:
-        # By the keys of their labels, and then by the values.
-        self._items: dict[tuple[str, ...], dict[object, list[tuple[Selector, T]]]] = {}
+        self._groups = GroupIndex()
+        self._items: dict[PodGroup, list[tuple[int, T]]] = {}
+        self._count = 0
 
-    def add(self, selector: Selector, item: T) -> None:
+    def add(self, group: PodGroup, item: T) -> None:
         """`find` returns the item."""
-        keys, values = (tuple(pair[at] for pair in selector.labels) for at in (0, 1))
-        self._items.setdefault(keys, {}).setdefault(values, []).append((selector, item))
+        self._groups.add(group)
+        self._items.setdefault(group, []).append((self._count, item))
+        self._count += 1
 
-    def find(self, variants: Iterable[Labels]) -> list[T]:
-        """The items for any of these pods, each once."""
-        found = (
-            item
-            for labels in variants
-            for keys, by_values in self._items.items()
-            for selector, item in by_values.get(tuple(map(labels.get, keys)), ())
-            if selector.matches(labels)
-        )
-        return list(dict.fromkeys(found))
+    def find(self, pods: Sequence[Pod], namespaces: Mapping[str, Labels]) -> list[T]:
+        """The items for any of these pods, in the order in which they were added."""
+        found = {
+            at: item
+            for group in self._groups.candidates(*pods)
+            if any(is_member(pod, group, namespaces) for pod in pods)
+            for at, item in self._items[group]
+        }
+        return [found[at] for at in sorted(found)]
 
 
 class Selectors:
@@ -124,7 +123,7 @@ class Selectors:
 
     def _match(self, namespace: str, selector: Selector) -> list[Workload]:
         near = min((self._having[namespace, *each] for each in ((), *selector.labels)), key=len)
-        return [each for each in near if any(map(selector.matches, self._labels[each]))]
+        return [each for each in near if any(map(selector.parsed.matches, self._labels[each]))]
 
     def _choose(self, workload: Workload) -> Selector:
         own, matched = self._labels[workload], partial(self._matched, workload.namespace)

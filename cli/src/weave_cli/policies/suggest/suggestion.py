@@ -23,6 +23,7 @@ from weave_cli.policies.suggest.policies import (
 )
 from weave_cli.policies.suggest.review import Review
 from weave_cli.policies.suggest.rules import Raw
+from weave_cli.policies.suggest.verdicts import partial_rules
 from weave_cli.policies.suggest.wider import wider
 from weave_cli.policies.suggest.workloads import Workloads
 from weave_model.workloads import Workload
@@ -84,7 +85,7 @@ def suggest(
             made.complete(workload, listed, wishes.directions)
         for namespace in wishes.namespaces if wishes.default_deny else ():
             made.deny_by_default(namespace, advisor.dns(), wishes.directions)
-        return made, [Policy(e.result(), e.base.namespace if e.base else "") for e in made.listed]
+        return made, [each.parsed() for each in made.listed]
 
     drafts, parsed = completed(own)
     # A wide rule of a person makes suggestions needless, so it is compared with those without it.
@@ -95,15 +96,18 @@ def suggest(
     dns = {stranger(namespace): advisor.dns() for namespace in wishes.namespaces}
     result = Policies(known, parsed)
     review = Review(result, needs | dns)
+    before, after = (Policies(known, [*each, *foreign.listed]) for each in (own, parsed))
     remarks = [
         *review.missing(facts, advisor, wishes.namespaces),
         *_allowed_again(advisor, needs, wishes),
+        *partial_rules(before, after, needs),
         *review.ageing(),
         *(
             f"{own} gets addresses in place of names, because {why}."
             for own, why in drafts.nameless.items()
         ),
         *wider(Policies(known, needed), Policies(known, compared), wishes.namespaces),
+        *(advisor.about_dns() if EGRESS in wishes.directions else ()),
     ]
     if wishes.default_deny and (opened := _with_new_dns(present, result, advisor, needs)):
         remarks.append(f"--default-deny also allows DNS for {', '.join(opened)}, which had none.")
@@ -123,8 +127,10 @@ def suggest(
 def subnets_of(policies: Sequence[Policy], given: Subnets) -> Subnets:
     """Without an option, the subnets of an earlier run still count."""
 
+    listed = [each.plain for each in policies if policy_text.TITLES in each.annotations]
+
     def former(title: str) -> tuple[Block, ...]:
-        return tuple({e: None for each in policies for e in policy_text.subnets(each.raw, title)})
+        return tuple({e: None for each in listed for e in policy_text.subnets(each, title)})
 
     nodes = given.nodes or former(NODES_TITLE)
     # The rule for the API server may have had the subnet of the nodes.
@@ -186,8 +192,10 @@ def _opens_egress(draft: Draft, path: Path) -> bool:
     spec = draft.raw["spec"]
     if draft.raw["kind"] == CLUSTER or spec.get("policyTypes") or path[1:2] != (EGRESS,):
         return False
-    others = {("spec", EGRESS, at) for at in range(len(spec[EGRESS]))} - {path}
-    return len(path) == 3 and not draft.added.get(EGRESS) and others <= draft.removed
+    # The rules go in their order, so only the last one can be the only one.
+    if path[2:] != (len(spec[EGRESS]) - 1,) or draft.added.get(EGRESS):
+        return False
+    return all(("spec", EGRESS, at) in draft.removed for at in range(len(spec[EGRESS]) - 1))
 
 
 def _order(raw: Raw) -> tuple[object, ...]:

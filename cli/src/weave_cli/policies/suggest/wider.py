@@ -19,25 +19,26 @@ from weave_cli.policies.suggest.policies import (
     Policy,
     Ports,
     Rule,
+    namespace_of,
 )
-from weave_cli.policies.suggest.selectors import Index, Selector
-from weave_cli.policies.suggest.workloads import NAMESPACE_NAME, OF_NAMESPACE
+from weave_cli.policies.suggest.selectors import Index
 from weave_model.workloads import Workload
+from weave_policy.facts import Protocol
+from weave_policy.policy import Names, Networks, Peer, PodGroup, PortName, PortRange
 
 _EVERYTHING = Block.of("0.0.0.0/0")
 
 
 def wider(result: Policies, others: Policies, namespaces: Sequence[str]) -> Iterator[str]:
     """One example for each of these policies that allows more than the result."""
-    peers = Index[Selector]()
-    for rule in (each for policy in others.listed for each in policy.rules):
-        for peer in rule.peers.values():
-            if isinstance(peer, Selector):
-                peers.add(peer, peer)
-    members: defaultdict[Selector, list[End]] = defaultdict(list)
+    peers = Index[PodGroup]()
+    listed = (e for policy in others.listed for rule in policy.rules for e in rule.peers.values())
+    for group in {each for each in listed if isinstance(each, PodGroup)}:
+        peers.add(group, group)
+    members: defaultdict[PodGroup, list[End]] = defaultdict(list)
     near = {each.namespace for each in result.known}
     for each in (*result.known, *map(stranger, sorted(near)), ANY_POD):
-        for peer in peers.find(result.known.labels(each)):
+        for peer in peers.find(result.known.pods(each), result.known.namespaces):
             members[peer].append(each)
     told = set[Policy]()
     for own in (
@@ -54,7 +55,7 @@ def wider(result: Policies, others: Policies, namespaces: Sequence[str]) -> Iter
 
 
 def _beyond(
-    result: Policies, own: Workload, rule: Rule, members: Mapping[Selector, list[End]]
+    result: Policies, own: Workload, rule: Rule, members: Mapping[PodGroup, list[End]]
 ) -> str:
     if rule.action != ACCEPT or not result.isolating(own, rule.direction):
         return ""
@@ -68,18 +69,21 @@ def _beyond(
     return ""
 
 
-def _ends(peer: Selector | Block | str | None, members: Mapping[Selector, list[End]]) -> list[End]:
-    if not isinstance(peer, Selector):
-        return [_EVERYTHING if peer is None else peer]
-    # Its pods are in a namespace that has not been read, or do not run.
-    namespace = dict(peer.labels).get(OF_NAMESPACE + NAMESPACE_NAME, "")
-    return members[peer] or [Workload(namespace, "", "selected")]
+def _ends(peer: Peer | None, members: Mapping[PodGroup, list[End]]) -> Sequence[End]:
+    if isinstance(peer, PodGroup):
+        # Its pods are in a namespace that has not been read, or do not run.
+        return members[peer] or [Workload(namespace_of(peer), "", "selected")]
+    if isinstance(peer, Networks):
+        return [Block.of(str(peer.listed[0]), tuple(map(str, peer.holes)))]
+    if isinstance(peer, Names):
+        return peer.patterns
+    return () if peer else [_EVERYTHING]
 
 
 def _examples(entries: Iterable[Ports], named: Mapping[str, int]) -> Iterator[tuple[Port, str]]:
-    for each in entries:
-        protocol = each.protocol or "TCP"
-        numbers = {named.get(each.name)} if each.name else {each.first, each.last}
+    for each in (entry or PortRange(Protocol.TCP) for entry in entries):
+        protocol = str(each.protocol or Protocol.TCP)
+        numbers = {named.get(each.name)} if isinstance(each, PortName) else {each.first, each.last}
         for number in sorted(number for number in numbers if number is not None):
             text = f"port {words.port(protocol, number)}" if number else "each port"
             yield (protocol, number), text

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cache
 from itertools import takewhile
 
 from weave_cli.policies.record.facts import Facts, Labels, Port, Running, Service
@@ -22,9 +23,9 @@ from weave_cli.policies.suggest.selectors import (
 )
 from weave_client import Party
 from weave_model.workloads import JOB_NAME, Workload
+from weave_policy.facts import NamedPort, Pod, PodKey, Protocol
+from weave_policy.policy import PodGroup
 
-# The labels of a namespace stand beside those of its pods, with this before their keys.
-OF_NAMESPACE = " "
 NAMESPACE_NAME = "kubernetes.io/metadata.name"
 SERVICE_LB = "svccontroller.k3s.cattle.io/svcname"
 # These name the whole. The other labels of such pods have a revision or a UID.
@@ -47,6 +48,13 @@ class Workloads:
 
     def __init__(self, joined: Joined, facts: Facts, added: _Variants | None = None) -> None:
         self._facts = facts
+        # The pod CIDRs, and the labels of each namespace for which a method has returned a pod.
+        self.ranges = sorted(joined.pod_ranges)
+        self.namespaces: dict[str, Labels] = {}
+        # By address. Only `policy allow` knows them.
+        self.node_labels: dict[str, Labels] = {}
+        self.pods, self.present = cache(self._next), cache(self._present)
+        self.services = cache(self._behind)
         running = {name: each.labels for name, each in facts.running.items()}
         variants = {**(added or {}), **joined.labels, **running}
         self._whole: dict[Workload, Workload] = {}
@@ -66,11 +74,11 @@ class Workloads:
             for name, listed in self._labels.items()
             if name.controller == "Pod" and name not in self.running and not any(listed)
         }
-        self._services: defaultdict[str, Index[int]] = defaultdict(Index)
+        self._services = Index[int]()
         for at, service in enumerate(facts.services):
             if service.selector:
                 wanted = Selector(tuple(sorted(service.selector.items())))
-                self._services[service.namespace].add(wanted, at)
+                self._services.add(PodGroup(service.namespace, wanted.parsed), at)
 
     def __iter__(self) -> Iterator[Workload]:
         return iter(sorted(self._labels.keys() - self.nameless))
@@ -83,16 +91,27 @@ class Workloads:
         """Whether it is one of them, or a run or revision of one."""
         return name in self._whole
 
-    def labels(self, name: Workload) -> list[Labels]:
-        """Those of its pods, each with those of its namespace. An unknown one has only these."""
-        found = {NAMESPACE_NAME: name.namespace, **self._facts.namespaces.get(name.namespace, {})}
-        around = {OF_NAMESPACE + key: value for key, value in found.items()}
-        return [around | dict(labels) for labels in self._labels.get(name, [{}])]
+    def _next(self, name: Workload) -> list[Pod]:
+        """Its next pods, which have only the stable labels. An unknown workload's has none."""
+        return self._pods(name, self._labels.get(name, [{}]))
 
-    def services(self, name: Workload) -> list[tuple[Service, dict[Port, int]]]:
-        """Those that lead to its running pods, each as `Service.ports_of` has it."""
+    def _present(self, name: Workload) -> list[Pod]:
+        """One of each kind of its running pods, with all labels. Without any, its next pods."""
+        listed = self.running[name].pods if name in self.running else ()
+        kinds = {frozenset(each.items()): each for each in listed}
+        return self._pods(name, kinds.values()) or self.pods(name)
+
+    def _pods(self, name: Workload, variants: Iterable[Labels]) -> list[Pod]:
+        labels = self._facts.namespaces.get(name.namespace, {})
+        self.namespaces[name.namespace] = {NAMESPACE_NAME: name.namespace, **labels}
+        named = self.named_ports(name).items()
+        ports = tuple(NamedPort(key, each, number) for key, number in named for each in Protocol)
+        return [Pod(PodKey(name.namespace, name.name), each, ports=ports) for each in variants]
+
+    def _behind(self, name: Workload) -> list[tuple[Service, dict[Port, int]]]:
+        """The Services that lead to its running pods, each as `Service.ports_of` has it."""
         running = self.running.get(name, Running())
-        found = sorted(self._services[name.namespace].find(running.pods))
+        found = self._services.find(self.present(name), self.namespaces)
         services = (self._facts.services[at] for at in found)
         return [(each, ports) for each in services if (ports := each.ports_of(name, running))]
 
