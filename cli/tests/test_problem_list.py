@@ -23,14 +23,14 @@ from weave_kubernetes.node_events import EVENTS
 from weave_kubernetes.testing.fixtures import server
 from weave_model.problem import Problem, Severity
 from weave_runtime.problems import problem_file
-from weave_runtime.problems.problem_list import write_problems
+from weave_runtime.problems.problem_list import WAIT, write_problems
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually
 
 __all__ = ["server"]
 
 FLANNEL = Problem("gossip", "other-network", Severity.ERROR, "flannel serves this node", "Move")
-WAITS = Problem("ipam", "waiting", Severity.WAITING, "waiting for gossip", "Wait")
+WAITS = Problem("ipam", "waiting", Severity.WAITING, "waiting for gossip", WAIT)
 SCARCE = Problem("ipam", "range-scarce", Severity.WARNING, "2 to 4 are left", "Widen the range")
 CRASH = Problem("router", "exited", Severity.ERROR, "router has exited: no nftables", "Load it")
 READY_POD = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
@@ -61,11 +61,11 @@ def test_status_begins_with_the_network_that_holds_the_node(held_back, weave):
     assert done.status == 1
 
 
-def test_report_and_json_list_the_services_in_the_order_of_their_needs(held_back, weave):
+def test_report_and_json_list_only_the_cause_for_which_the_others_wait(held_back, weave):
     listed = json.loads(weave("report").out)["ProblemList"]
     as_json = json.loads(weave("status", "-o", "json").out)["problem_list"]
 
-    assert [each["Service"] for each in listed] == ["gossip", "ipam", "router", "npc", "cni-shim"]
+    assert [each["Service"] for each in listed] == ["gossip"]
     assert listed[0] == {
         "Service": "gossip",
         "Kind": "other-network",
@@ -74,6 +74,20 @@ def test_report_and_json_list_the_services_in_the_order_of_their_needs(held_back
         "Remedy": "Move",
     }
     assert [each["cause"] for each in as_json] == [each["Cause"] for each in listed]
+
+
+@pytest.mark.parametrize(
+    ("others", "count"),
+    [
+        ([replace(WAITS, service="cni-shim")], 1),
+        ([CRASH], 1),
+        ([SCARCE], 2),
+        ([replace(CRASH, kind="leftover")], 2),
+        ([replace(WAITS, service="npc", remedy="Let it reach the API server")], 2),
+    ],
+)
+def test_wait_is_listed_only_if_nothing_else_explains_it(others, count):
+    assert len(problem_list(Answers(left={"ipam": [WAITS, *others]}))) == count
 
 
 def test_reason_of_an_exit_comes_before_a_warning(node, weave):
@@ -138,7 +152,8 @@ async def test_sidecar_logs_the_root_cause_and_writes_it_as_an_event(
 
     (event,) = written()
     assert (event["reason"], event["involvedObject"]["uid"]) == ("WeaveNotReady", "uid-1")
-    assert event["message"].startswith(f"New pods of this node get no network: {FLANNEL}")
+    assert event["message"] == f"weave-net waits, and leaves this node as it is: {FLANNEL}"
+    assert event["type"] == "Normal"
     logged = [text for text in caplog.messages if text.startswith("problem: ")]
     assert logged[0] == f"problem: {FLANNEL}"
 

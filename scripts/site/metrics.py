@@ -18,7 +18,8 @@ INTRODUCTION = """# Metrics
 Port 6782 also serves `weave_service_up` with the label `service`. It is 0 for a service whose
 metrics could not be read. The metrics `process_*` of each service, such as
 `process_resident_memory_bytes`, have the same label. So has `weave_service_failures`, the number of
-writes, repairs and checks that keep failing.
+writes, repairs and checks that keep failing, and `weave_problems`, which counts the problems that
+each service reports to `weave status`, by `severity` and `kind`.
 """
 
 

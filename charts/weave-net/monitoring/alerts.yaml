@@ -15,12 +15,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.service }} does not answer on {{ $labels.instance }}."
+      # Each error in the list of `weave status`. A service without an answer has the alert above,
+      # and missing policies have a faster one.
+      - alert: WeaveProblem
+        expr: weave_problems{severity="error",kind!="policies-missing"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.service }} on {{ $labels.instance }} reports the error {{ $labels.kind }}."
       - alert: WeaveNodeNotReady
         expr: weave_cni_ready == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "No pod can be added on {{ $labels.instance }}."
+          summary: "weave-net cannot add pods on {{ $labels.instance }}."
       - alert: WeavePathFailed
         expr: sum by (instance) (weave_connections{state="failed"}) > 0
         for: 5m

@@ -115,7 +115,8 @@ def test_page_has_each_metric_of_the_reference_and_no_other(lab: Lab) -> None:
     described = {metric.name for path in sources for metric in declared_metrics(path)}
     # These exist only with domain names and egress addresses. The tests of those read them.
     unused = {each for each in described if re.match("weavenpc_names_|weave_router_egress_", each)}
-    assert served == (described - unused) | {"weave_service_up", "weave_service_failures"}
+    common = {"weave_service_up", "weave_service_failures", "weave_problems"}
+    assert served == (described - unused) | common
 
 
 def test_alert_names_the_service_that_has_stopped(lab: Lab, server: Prometheus) -> None:

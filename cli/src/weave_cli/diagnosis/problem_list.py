@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from weave_cli.sources.answers import Answers
 from weave_model.problem import Problem, Severity
-from weave_runtime.problems.problem_list import read_log, read_problem
+from weave_runtime.problems.problem_list import WAIT, read_log, read_problem
 
 # The names in `Answers` and of the processes. Each service needs those before it.
 _SERVICES = {
@@ -20,9 +20,16 @@ _RANKS = {name: rank for rank, name in enumerate(_SERVICES.values())}
 
 
 def problem_list(answers: Answers) -> list[Problem]:
-    """The root cause comes first: the worst problem of the service that the others need."""
+    """The root cause comes first: the worst problem of the service that the others need.
+
+    A service that only waits for another one adds no entry to that of the cause.
+    """
     found = [problem for service in _SERVICES for problem in _of_service(answers, service)]
-    return sorted(found, key=lambda each: (each.severity, _RANKS.get(each.service, len(_RANKS))))
+    listed: list[Problem] = []
+    for each in sorted(found, key=lambda each: (each.severity, _rank(each))):
+        if not (_only_waits(each) and any(_explains(other, each) for other in listed)):
+            listed.append(each)
+    return listed
 
 
 def as_entry(problem: Problem) -> dict[str, str]:
@@ -40,6 +47,22 @@ def read_entry(entry: Mapping[str, str]) -> Problem:
     """Raises KeyError. A severity of a later release counts as a warning."""
     severity = Severity.__members__.get(entry["Severity"].upper(), Severity.WARNING)
     return Problem(entry["Service"], entry["Kind"], severity, entry["Cause"], entry["Remedy"])
+
+
+def _rank(problem: Problem) -> int:
+    return _RANKS.get(problem.service, len(_RANKS))
+
+
+def _only_waits(problem: Problem) -> bool:
+    """Other waits have a remedy of their own, such as that for the API server."""
+    is_plain = problem.kind == "preflight" or (problem.kind, problem.remedy) == ("waiting", WAIT)
+    return is_plain and problem.severity is Severity.WAITING
+
+
+def _explains(cause: Problem, waiting: Problem) -> bool:
+    if cause.severity is Severity.WARNING or cause.kind == "path":
+        return False
+    return _rank(cause) <= _rank(waiting) or cause.kind in ("no-answer", "exited")
 
 
 def _of_service(answers: Answers, service: str) -> Iterator[Problem]:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.node_events import EventWriter, Notice
 from weave_model.problem import Problem, Severity
+from weave_runtime.lifecycle.preflight import OTHER_NETWORK
 
 # Longer than a rolling update of a node takes.
 LASTS_S = 30.0
@@ -51,8 +52,11 @@ class Notices:
         # A service that crashes again and again changes the root cause as often.
         self._not_ready_due = now + (LASTS_S if self._told_root is None else PAUSE_S)
         self._told_ready, self._told_root = False, root
-        text = f"New pods of this node get no network: {_text(problems) or reason}"
-        return [Notice("WeaveNotReady", text, is_warning=True)]
+        # Another network may serve the new pods, also if gossip cannot find that out.
+        is_served = root[1] == OTHER_NETWORK
+        start = "waits, and leaves this node as it is" if is_served else "cannot add pods here"
+        text = f"weave-net {start}: {_text(problems) or reason}"
+        return [Notice("WeaveNotReady", text, is_warning=not is_served)]
 
     def _while_ready(self, problems: Sequence[Problem], now: float) -> list[Notice]:
         lasting = [

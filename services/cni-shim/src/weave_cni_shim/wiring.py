@@ -156,6 +156,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
                     ready=lambda: "; ".join(readiness.last),
                     warnings=lambda: filter(None, [readiness.shortage]),
                     metrics=lambda: _metrics(verbs.counters, readiness, spool),
+                    problems=service.problems,
                 )
             )
         await supervisor.stopped()

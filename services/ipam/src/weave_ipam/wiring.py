@@ -32,6 +32,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
                 config.http_addr,
                 ready=node.reason,
                 metrics=lambda: collector(node.status, node.latency),
+                problems=service.problems,
             )
             await stack.enter_async_context(http)
         if config.metrics_addr:

@@ -44,11 +44,15 @@ async def run(config: Config, supervisor: Supervisor) -> None:
         stack.push_async_callback(node.close)
         stack.push_async_callback(supervisor.close)
         server = Server(config.socket_path, group=config.socket_group, ready=node.not_ready)
-        server.add(add_NpcServicer_to_server, NpcService(node, config.state_dir))
+        service = NpcService(node, config.state_dir)
+        server.add(add_NpcServicer_to_server, service)
         await stack.enter_async_context(server)
         if config.http_addr:
             http = HttpServer(
-                config.http_addr, ready=node.not_ready, metrics=lambda: _collector(node)
+                config.http_addr,
+                ready=node.not_ready,
+                metrics=lambda: _collector(node),
+                problems=service.problems,
             )
             await stack.enter_async_context(http)
         supervisor.start("policies", node.run())

@@ -151,6 +151,7 @@ async def run(config: Config, supervisor: Supervisor) -> None:
                 ready=router.not_ready,
                 warnings=lambda: [p.text for p in router.node.problems if not p.stops_pods],
                 metrics=lambda: _metrics(router),
+                problems=service.problems,
             )
             await stack.enter_async_context(http)
         ipam_channel = connect(config.run_dir / "ipam" / "api.sock")

@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from weave_model.errors import Conflict
@@ -71,7 +72,9 @@ async def staying_up(config: CommonOptions, reason: Callable[[], str]) -> AsyncI
         # Weave Net has some of our ports.
         with suppress(Conflict):
             if config.http_addr:
-                await stack.enter_async_context(HttpServer(config.http_addr, ready=reason))
+                left = partial(problem_file.read, config.socket_path.parent)
+                server = HttpServer(config.http_addr, ready=reason, problems=left)
+                await stack.enter_async_context(server)
         yield
 
 

@@ -19,7 +19,7 @@ _MAX_BYTES = 4 << 20
 _MAX_FAILURE_LETTERS = 10_000
 _TIMEOUT_S = 2.0
 # Every process has these metrics under the same names.
-_OF_PROCESS = ("process_", "weave_service_")
+_OF_PROCESS = ("process_", "weave_service_", "weave_problems")
 
 
 async def gather(services: Sequence[tuple[str, str]]) -> str:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, Self
 import h11
 
 from weave_model.errors import Conflict, Invalid
+from weave_model.problem import Problem
 from weave_runtime.configuration.addresses import split_port
 from weave_runtime.tasks.retried import failures
 
@@ -199,6 +200,8 @@ class HttpServer(PageServer):
 
     `metrics` is called at the first scrape, so that a service imports prometheus_client only then.
     Without it, /metrics has only those of the process.
+
+    `problems` returns the service's part of the node's list. It must not wait for anything.
     """
 
     def __init__(
@@ -208,11 +211,13 @@ class HttpServer(PageServer):
         ready: Callable[[], str],
         warnings: Callable[[], Iterable[str]] = tuple,
         metrics: Callable[[], Collector] | None = None,
+        problems: Callable[[], Iterable[Problem]] = tuple,
     ) -> None:
         super().__init__(address, option="--http-addr")
         self._ready = ready
         self._warnings = warnings
         self._metrics = metrics
+        self._problems = problems
         self._scrape: Callable[[], Page] | None = None
 
     async def page(self, path: str) -> Page:
@@ -226,12 +231,15 @@ class HttpServer(PageServer):
         if path == "/failures":
             return Page("".join(f"{each}\n" for each in failures()).encode())
         if path == "/metrics":
-            self._scrape = self._scrape or _scraper(self._metrics() if self._metrics else None)
+            if self._scrape is None:
+                self._scrape = _scraper(self._metrics() if self._metrics else None, self._problems)
             return self._scrape()
         return NOT_FOUND
 
 
-def _scraper(collector: Collector | None) -> Callable[[], Page]:
+def _scraper(
+    collector: Collector | None, problems: Callable[[], Iterable[Problem]]
+) -> Callable[[], Page]:
     from prometheus_client import CONTENT_TYPE_LATEST, REGISTRY, Gauge, generate_latest
     from prometheus_client.registry import CollectorRegistry
 
@@ -240,6 +248,15 @@ def _scraper(collector: Collector | None) -> Callable[[], Page]:
         registry.register(collector)
     text = "Writes, repairs and checks that keep failing."
     Gauge("weave_service_failures", text, registry=registry).set_function(lambda: len(failures()))
-    return lambda: Page(
-        generate_latest(REGISTRY) + generate_latest(registry), kind=CONTENT_TYPE_LATEST
-    )
+    text = "Entries in the list of problems that `weave status` prints."
+    listed = Gauge("weave_problems", text, ["severity", "kind"], registry=registry)
+
+    def scrape() -> Page:
+        listed.clear()
+        # A healthy service has a series, too.
+        listed.labels("error", "")
+        for each in problems():
+            listed.labels(each.severity.name.lower(), each.kind).inc()
+        return Page(generate_latest(REGISTRY) + generate_latest(registry), kind=CONTENT_TYPE_LATEST)
+
+    return scrape

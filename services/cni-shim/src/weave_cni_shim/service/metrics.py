@@ -34,8 +34,9 @@ class CniCollector(Collector):
         yield self._counters.add_latency.family(
             "weave_cni_add_seconds", "Time of successful ADDs in cni-shim."
         )
+        can_add = not self._readiness.last and not self._readiness.shortage
         yield GaugeMetricFamily(
-            "weave_cni_ready", "1 while pods can be added.", value=float(not self._readiness.last)
+            "weave_cni_ready", "1 while pods can be added.", value=float(can_add)
         )
         yield GaugeMetricFamily(
             "weave_cni_stored_dels", "DELs that wait to be repeated.", value=len(self._spool)

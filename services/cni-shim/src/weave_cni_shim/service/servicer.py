@@ -22,6 +22,7 @@ from weave_cni_shim.requests.counters import Counters
 from weave_cni_shim.service.problems import problems
 from weave_model.attachment import why_never_an_interface
 from weave_model.errors import DomainError, Invalid
+from weave_model.problem import Problem
 from weave_model.subnets import subnets_of
 from weave_runtime.problems.problem_list import write_problems
 from weave_runtime.rpc.messages import read_all, read_host, read_key, read_workload
@@ -55,9 +56,17 @@ class CniService(cni_pb2_grpc.CniServicer):
     async def GetStatus(
         self, request: cni_pb2.GetStatusRequest, context: Any
     ) -> cni_pb2.GetStatusResponse:
-        reasons = await self._readiness.reasons()
+        status = self._status(await self._readiness.reasons())
+        status.problem_list.extend(write_problems(problems(status)))
+        return status
+
+    def problems(self) -> list[Problem]:
+        """Returns its entries of the node's list, without a question to another service."""
+        return list(problems(self._status(self._readiness.last)))
+
+    def _status(self, reasons: list[str]) -> cni_pb2.GetStatusResponse:
         conflist, executable = self._files.conflist, self._files.executable
-        status = cni_pb2.GetStatusResponse(
+        return cni_pb2.GetStatusResponse(
             ready=not reasons,
             reasons=reasons,
             conflist=str(conflist.path) if conflist.is_present else "",
@@ -72,8 +81,6 @@ class CniService(cni_pb2_grpc.CniServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir) + self._spool.unreadable(),
         )
-        status.problem_list.extend(write_problems(problems(status)))
-        return status
 
     async def Attach(self, request: cni_pb2.AttachRequest, context: Any) -> cni_pb2.AttachResponse:
         key = read_key(request.key)

@@ -20,6 +20,7 @@ from weave_gossip.network.tcp_path.paths import Udp
 from weave_gossip.service import problems, watches
 from weave_gossip.service.settings import Settings
 from weave_model.errors import Absent, Conflict, Invalid
+from weave_model.problem import Problem
 from weave_runtime.metrics.gathering import gather_failures
 from weave_runtime.problems import problem_list
 from weave_runtime.rpc.coordination import Coordination
@@ -176,6 +177,23 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             return gossip_pb2.FindTcpPathResponse(udp_open=True)
         return gossip_pb2.FindTcpPathResponse(local_port=path.local_port)
 
+    def problems(self) -> list[Problem]:
+        """Returns its entries of the node's list, without a question to another service."""
+        return self._problems(self._driver.ask(lambda mesh: mesh.queries.connections()))
+
+    def _problems(self, connections: Sequence[Connection]) -> list[Problem]:
+        collision = self._driver.ask(lambda mesh: mesh.queries.collision())
+        quarantined = self._driver.ask(lambda mesh: mesh.queries.quarantined())
+        known, port = self._views.peers.items, self._settings.port
+        return [
+            *problems.of_node(collision, self._shared_address(), self._driver.store_error),
+            *problems.of_documents(quarantined, known),
+            *problems.of_links(connections, known.values(), self._unreached_nodes(), port),
+            *problems.of_versions(known.values()),
+            *problem_list.failing(problems.SERVICE, retried.failures()),
+            *problem_list.set_aside(problems.SERVICE, unreadable.files(self._state_dir)),
+        ]
+
     async def GetStatus(
         self, request: gossip_pb2.GetStatusRequest, context: Context
     ) -> gossip_pb2.GetStatusResponse:
@@ -207,16 +225,7 @@ class GossipService(gossip_pb2_grpc.GossipServicer):
             failing_work_of_others=() if request.brief else of_others,
             unreadable_records=unreadable.files(self._state_dir),
         )
-        known = self._views.peers.items
-        found = [
-            *problems.of_node(answer.collision, answer.shared_address, self._driver.store_error),
-            *problems.of_documents(quarantined, known),
-            *problems.of_links(connections, known.values(), self._unreached_nodes(), settings.port),
-            *problems.of_versions(known.values()),
-            *problem_list.failing(problems.SERVICE, answer.failing_work),
-            *problem_list.set_aside(problems.SERVICE, answer.unreadable_records),
-            *problems.of_others(of_others),
-        ]
+        found = [*self._problems(connections), *problems.of_others(of_others)]
         answer.problem_list.extend(problem_list.write_problems(found))
         if not request.without_peers:
             peers = self._driver.ask(lambda mesh: mesh.queries.peer_links(is_brief=request.brief))

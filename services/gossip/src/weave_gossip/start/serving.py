@@ -85,7 +85,10 @@ async def serve(
     await stack.enter_async_context(server)
     if config.http_addr:
         http = HttpServer(
-            config.http_addr, ready=lambda: ready() or why_not_joined(), metrics=metrics
+            config.http_addr,
+            ready=lambda: ready() or why_not_joined(),
+            metrics=metrics,
+            problems=gossip.problems,
         )
         await stack.enter_async_context(http)
 

@@ -76,6 +76,7 @@ def _family(
         active=len(pool.space.used),
         quarantined=len(pool.space.quarantined),
         free=pool.space.free_count(),
+        usable=pool.space.usable_count(pool.options.universe),
         pending=(*claims, *allocates),
         pending_allocates=len(allocates),
         pending_claims=len(claims),

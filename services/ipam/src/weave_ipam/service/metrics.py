@@ -40,7 +40,7 @@ def _collect(status: Status | None, latency: Latency) -> Iterable[Metric]:
     for family in families:
         name = f"ipv{family.universe.family}"
         ips.add_metric([name, "local-used"], family.active)
-        ips.add_metric([name, "local-free"], family.free)
+        ips.add_metric([name, "local-free"], family.usable)
         ips.add_metric([name, "local-quarantined"], family.quarantined)
         ips.add_metric([name, "local-conflicting"], len(family.conflicting))
         space.add_metric([name], family.universe.size)

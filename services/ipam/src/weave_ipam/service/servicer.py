@@ -16,6 +16,7 @@ from weave_ipam.service.problems import problems
 from weave_model.errors import Absent, Invalid, NotReady
 from weave_model.peer import PeerName
 from weave_model.prefix import Family
+from weave_model.problem import Problem
 from weave_model.ring import RingView
 from weave_runtime.problems.problem_list import write_problems
 from weave_runtime.rpc.client import time_left
@@ -226,13 +227,22 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
     async def GetStatus(
         self, request: ipam_pb2.GetStatusRequest, _context: Any
     ) -> ipam_pb2.GetStatusResponse:
+        answer = self._status(is_brief=request.brief)
+        answer.problem_list.extend(write_problems(problems(answer)))
+        return answer
+
+    def problems(self) -> list[Problem]:
+        """Returns its entries of the node's list."""
+        return list(problems(self._status(is_brief=True)))
+
+    def _status(self, *, is_brief: bool) -> ipam_pb2.GetStatusResponse:
         status = self._node.status()
         exhausted = status.exhausted if status else ""
         reason = self._node.reason() or exhausted
-        answer = ipam_pb2.GetStatusResponse(
+        return ipam_pb2.GetStatusResponse(
             name=str(self._node.name or ""),
             families=[
-                rpc.family_to_proto(each, is_brief=request.brief)
+                rpc.family_to_proto(each, is_brief=is_brief)
                 for each in (status.families if status else ())
             ],
             ready=not reason,
@@ -242,5 +252,3 @@ class IpamService(ipam_pb2_grpc.IpamServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
-        answer.problem_list.extend(write_problems(problems(answer)))
-        return answer

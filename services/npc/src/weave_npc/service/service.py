@@ -11,6 +11,7 @@ from typing import Any
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave.npc.v1.npc_pb2_grpc import NpcServicer
+from weave_model.problem import Problem
 from weave_npc.cluster.service_names import ServiceNames
 from weave_npc.core.verdicts.explain import flow_text
 from weave_npc.flows.flows import Flows, Question
@@ -52,6 +53,20 @@ class NpcService(NpcServicer):
         return pb.RetireResponse()
 
     async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
+        status = self._status()
+        if status.HasField("stale") and (nodes := await self._node.pods.unreached()):
+            status.failing_work.append(
+                f"cannot learn of deleted pods on {nodes}, neither from the API server nor from "
+                "the mesh: a new pod may have the access of a deleted one"
+            )
+        status.problem_list.extend(write_problems(problems(status)))
+        return status
+
+    def problems(self) -> list[Problem]:
+        """Returns its entries of the node's list, without a question to another service."""
+        return list(problems(self._status()))
+
+    def _status(self) -> pb.GetStatusResponse:
         node = self._node
         reason = node.not_ready()
         policies = node.enforcement.world.policies
@@ -82,12 +97,6 @@ class NpcService(NpcServicer):
             from weave_npc.domain_names.status import add_status
 
             add_status(status, node.names)
-        if status.HasField("stale") and (nodes := await node.pods.unreached()):
-            status.failing_work.append(
-                f"cannot learn of deleted pods on {nodes}, neither from the API server nor from "
-                "the mesh: a new pod may have the access of a deleted one"
-            )
-        status.problem_list.extend(write_problems(problems(status)))
         return status
 
     async def Explain(self, request: pb.ExplainRequest, context: Any) -> pb.ExplainResponse:

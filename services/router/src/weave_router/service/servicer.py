@@ -12,6 +12,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave.router.v1.router_pb2_grpc import RouterServicer
 from weave_model.errors import Invalid
 from weave_model.peer import PeerName
+from weave_model.problem import Problem
 from weave_router.core import naming
 from weave_router.core.attach.attachments import Phase, Record, Standing
 from weave_router.core.planner.peer_path import (
@@ -242,14 +243,18 @@ class RouterService(RouterServicer):
             failing_work=retried.failures(),
             unreadable_records=unreadable.files(self._state_dir),
         )
-        found = [
-            *problem_list.of_node(node.problems, reason, node.features),
-            *problem_list.of_paths(node.peer_paths(), node.mesh),
-            *failing(problem_list.SERVICE, status.failing_work),
-            *set_aside(problem_list.SERVICE, status.unreadable_records),
-        ]
-        status.problem_list.extend(write_problems(found))
+        status.problem_list.extend(write_problems(self.problems()))
         return await self._ask_features(request, status)
+
+    def problems(self) -> list[Problem]:
+        """Returns its entries of the node's list."""
+        node = self._router.node
+        return [
+            *problem_list.of_node(node.problems, self._router.not_ready(), node.features),
+            *problem_list.of_paths(node.peer_paths(), node.mesh),
+            *failing(problem_list.SERVICE, retried.failures()),
+            *set_aside(problem_list.SERVICE, unreadable.files(self._state_dir)),
+        ]
 
     async def _ask_features(self, request: Message, response: _Response) -> _Response:
         for feature in self._router.node.features:

@@ -133,6 +133,8 @@ class FamilyStatus:
     active: int
     quarantined: int
     free: int
+    # Those of them that a pod can get.
+    usable: int
     # One text for each waiting request, with the reason.
     pending: tuple[str, ...]
     pending_allocates: int
