@@ -200,7 +200,12 @@ def _rules(count):
     return POLICY + "  egress:\n" + "".join(f"  - ports: [port: {n + 1}]\n" for n in range(count))
 
 
-@pytest.mark.parametrize("make", [_keys, _documents, _rules])
+def _entries(count):
+    peers, ports = "{podSelector: {}}," * count, "{port: 80}," * count
+    return POLICY + f"    - {{from: [{peers}], ports: [{ports}]}}\n"
+
+
+@pytest.mark.parametrize("make", [_keys, _documents, _rules, _entries])
 def test_steps_of_an_update_grow_as_the_file_does(make):
     def steps(count):
         seen, before = [0], sys.gettrace()

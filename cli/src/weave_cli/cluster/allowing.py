@@ -6,7 +6,7 @@ import argparse
 import datetime as dt
 
 from weave_cli.cluster.agents import Agents
-from weave_cli.cluster.facts import add_declarations, read_facts, read_policies, version_for_names
+from weave_cli.cluster.facts import read_facts, read_policies, version_for_names
 from weave_cli.cluster.names import own_namespace
 from weave_cli.cluster.record import ask_record
 from weave_cli.console.failure import Unusable
@@ -30,8 +30,7 @@ def allow(agents: Agents, options: argparse.Namespace) -> int:
     default = options.namespace or own_namespace(agents)
     near = [namespace_of(each, default) for each in (options.source, options.destination)]
     remarks: list[str] = []
-    facts = read_facts(agents, set(filter(None, near)), remarks)
-    add_declarations(agents, facts, set(filter(None, near)), remarks)
+    facts = read_facts(agents, {*near} - {""}, remarks, declared={*near} - {""})
     # The record knows the pods that have ended, and the pod CIDR.
     joined, _ = ask_record(agents, near[0] or near[1], _KEPT)
     ends = Ends(joined, facts, agents.node_objects, default)

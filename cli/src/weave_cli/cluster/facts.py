@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
+from typing import NamedTuple
 
 from weave_cli.cluster.agents import Agents
 from weave_cli.console.failure import Unusable
@@ -20,58 +22,70 @@ _CRD = (
     "https://raw.githubusercontent.com/kubernetes-sigs/network-policy-api/v0.3.1/config/crd/"
     "experimental/policy.networking.k8s.io_clusternetworkpolicies.yaml"
 )
+# A list of all namespaces may be much larger than needed, so it replaces only many calls.
+_MOST_ROUNDS = 3
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
-def read_facts(agents: Agents, namespaces: set[str], remarks: list[str]) -> Facts:
-    """With the pods of these namespaces. Adds to `remarks` what the user may not read."""
+class _Read(NamedTuple):
+    """Without the objects, `lack` begins a remark. Empty: the command cannot do without them."""
+
+    fetch: Callable[[], Iterable[Object]]
+    take: Callable[[Object], object]
+    lack: str = ""
+
+
+def read_facts(
+    agents: Agents, namespaces: set[str], remarks: list[str], declared: Collection[str] = ()
+) -> Facts:
+    """With the pods of these namespaces. Adds to `remarks` what the user may not read.
+
+    With `declared`, it also has the controllers of those namespaces, and what only policies need.
+    """
     facts, kubectl = Facts(), agents.kubectl
-    wanted = sorted({*namespaces, "kube-system"})
-    for _, pods in agents.each(lambda each: kubectl.objects("pods", each), wanted):
-        if isinstance(pods, Unusable):
-            raise pods
-        for pod in pods:
-            facts.add_pod(pod)
-    for service in kubectl.objects("services"):
-        facts.add_service(service)
+
+    def lines(*words: str) -> list[Object]:
+        return [json.loads(each) for each in kubectl.run(*words).splitlines() if each]
+
+    def add_namespace(found: Object) -> None:
+        facts.namespaces[found["metadata"]["name"]] = found["metadata"].get("labels", {})
+
+    endpoints = "get", "endpointslice", "kubernetes", "-n", "default", "-o", "json"
+    reads = [
+        *(_Read(e, facts.add_pod) for e in _lists(agents, "pods", {*namespaces, "kube-system"})),
+        _Read(partial(kubectl.objects, "services"), facts.add_service),
+        _Read(
+            lambda: [json.loads(kubectl.run(*endpoints))],
+            facts.add_api_server,
+            "rules for the API server may lack some of its addresses",
+        ),
+        _Read(
+            lambda: json.loads(kubectl.run("get", _WEBHOOKS, "-o", "json"))["items"],
+            facts.add_webhooks,
+            "a webhook that the kubelet also probes may lack its rule",
+        ),
+    ]
+    if declared:
+        only = min(declared) if len(declared) == 1 else ""
+        takers = dict.fromkeys(_CONTROLLERS, facts.add_controller) | {"namespaces": add_namespace}
+        reads += [
+            _Read(partial(kubectl.objects, kind, only), take, f"{kind} are not taken into account")
+            for kind, take in takers.items()
+        ]
+        hooks = partial(lines, "get", "crds", _CONVERSIONS)
+        reads.append(_Read(hooks, facts.add_webhooks, "a conversion webhook may lack its rule"))
     facts.add_nodes(agents.node_objects.values())
     if not agents.node_objects:
         remarks.append("rules for nodes have only the nodes in the record")
-    try:
-        found = kubectl.run("get", "endpointslice", "kubernetes", "-n", "default", "-o", "json")
-        facts.add_api_server(json.loads(found))
-    except Unusable as error:
-        remarks.append(f"rules for the API server may lack some of its addresses: {error}")
-    try:
-        for item in json.loads(kubectl.run("get", _WEBHOOKS, "-o", "json"))["items"]:
-            facts.add_webhooks(item)
-    except Unusable as error:
-        remarks.append(f"a webhook that the kubelet also probes may lack its rule: {error}")
-    return facts
-
-
-def add_declarations(
-    agents: Agents, facts: Facts, namespaces: Collection[str], remarks: list[str]
-) -> None:
-    """Adds the controllers of these namespaces, and what only policies need of the cluster."""
-    kubectl = agents.kubectl
-    only = min(namespaces) if len(namespaces) == 1 else ""
-    kinds = *_CONTROLLERS, "namespaces"
-    for kind, found in agents.each(lambda each: kubectl.objects(each, only), kinds):
-        if isinstance(found, Unusable):
-            remarks.append(f"{kind} are not taken into account: {found}")
-        elif kind == "namespaces":
-            facts.namespaces = {
-                e["metadata"]["name"]: e["metadata"].get("labels", {}) for e in found
-            }
-        else:
+    for read, found in agents.each(lambda each: each.fetch(), reads):
+        if not isinstance(found, Unusable):
             for each in found:
-                facts.add_controller(each)
-    try:
-        for line in filter(None, kubectl.run("get", "crds", _CONVERSIONS).splitlines()):
-            facts.add_webhooks(json.loads(line))
-    except Unusable as error:
-        remarks.append(f"a conversion webhook may lack its rule: {error}")
+                read.take(each)
+        elif read.lack:
+            remarks.append(f"{read.lack}: {found}")
+        else:
+            raise found
+    return facts
 
 
 def read_policies(
@@ -79,9 +93,9 @@ def read_policies(
 ) -> tuple[list[Policy], set[str]]:
     """Those that can select pods of these namespaces, and the kinds that the user may not list."""
     policies, unread = [], set()
-    wanted = [(PLAIN, "networkpolicies.networking.k8s.io", each) for each in sorted(namespaces)]
-    wanted.append((CLUSTER, _CLUSTER_POLICIES, ""))
-    for (kind, *_), found in agents.each(lambda each: agents.kubectl.objects(*each[1:]), wanted):
+    wanted = [(PLAIN, e) for e in _lists(agents, "networkpolicies.networking.k8s.io", namespaces)]
+    wanted.append((CLUSTER, partial(agents.kubectl.objects, _CLUSTER_POLICIES)))
+    for (kind, _), found in agents.each(lambda each: each[1](), wanted):
         if isinstance(found, Unusable):
             unread.add(kind)
             remarks.append(f"the present policies are not all known: {found}")
@@ -90,6 +104,28 @@ def read_policies(
             policies.append(policy := Policy(_as_written(raw)))
             remarks += (f"{policy}: {each}" for each in policy.problems[:1])
     return policies, unread
+
+
+def _lists(
+    agents: Agents, kind: str, namespaces: Collection[str]
+) -> list[Callable[[], list[Object]]]:
+    """Calls that together list a kind in these namespaces. For many, one kubectl lists all."""
+    calls = [partial(agents.kubectl.objects, kind, each) for each in sorted(namespaces)]
+
+    def at_once() -> list[Object]:
+        try:
+            listed = agents.kubectl.objects(kind)
+        except Unusable:
+            # Few users may list all namespaces.
+            listed = []
+            for _, found in agents.each(lambda each: each(), calls):
+                if isinstance(found, Unusable):
+                    raise found from None
+                listed += found
+        return [each for each in listed if each["metadata"]["namespace"] in wanted]
+
+    wanted = set(namespaces)
+    return [at_once] if len(calls) > _MOST_ROUNDS * agents.parallel else [*calls]
 
 
 def version_for_names(agents: Agents) -> str:

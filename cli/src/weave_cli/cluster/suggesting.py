@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import os
 import shutil
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 from weave_cli.cluster.agents import Agents
-from weave_cli.cluster.facts import add_declarations, read_facts, read_policies, version_for_names
+from weave_cli.cluster.facts import read_facts, read_policies, version_for_names
 from weave_cli.cluster.names import own_namespace
 from weave_cli.cluster.record import Tried, read_record, try_on_all
 from weave_cli.console.failure import Unusable
@@ -30,6 +32,17 @@ from weave_cli.policies.suggest.suggestion import Suggestion, Wishes, suggest
 _CHECKED = 20
 
 
+@contextmanager
+def _without_collector() -> Iterator[None]:
+    """With a large file, the garbage collector would take much of the time, and find nothing."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+@_without_collector()
 def suggestions(agents: Agents, options: argparse.Namespace) -> int:
     """The exit status is 1 if the result would block a recorded connection."""
     if options.ingress_only and (options.names or options.egress):
@@ -44,8 +57,7 @@ def suggestions(agents: Agents, options: argparse.Namespace) -> int:
         )
     remarks = list(joined.remarks)
     near = {*namespaces, *(each for link in joined.links for each in link.namespaces)}
-    facts = read_facts(agents, near, remarks)
-    add_declarations(agents, facts, namespaces, remarks)
+    facts = read_facts(agents, near, remarks, declared=namespaces)
     present, unread = read_policies(agents, namespaces, remarks)
     suggested = [each for each in present if each.is_suggested and each.namespace in namespaces]
     own = file.policies if file else [e for e in suggested if options.names or e.kind == PLAIN]

@@ -11,6 +11,7 @@ import math
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from itertools import islice, takewhile
 from typing import Any
 
@@ -67,13 +68,17 @@ class Reader:
         self._anchors: dict[str, tuple[object, int, int]] = {}
         # The keys that a mapping has again, each with its line and depth. The last one counts.
         self.repeated: list[tuple[int, str, int]] = []
+        # Of the last document: the number of lines before it, and whether it has an alias.
+        self.start, self.has_alias = 0, False
 
     def documents(self, text: str) -> Iterator[object]:
         """Values as JSON has them. Raises ValueError."""
         events = _events(text)
         try:
             for event in events:
-                if isinstance(event, yaml.NodeEvent):
+                if isinstance(event, yaml.DocumentStartEvent):
+                    self.start, self.has_alias = event.start_mark.line, False
+                elif isinstance(event, yaml.NodeEvent):
                     self._anchors.clear()
                     yield self._value(event, events, 0)
         except yaml.MarkedYAMLError as error:
@@ -89,6 +94,7 @@ class Reader:
                 raise _error(event, f"no anchor &{event.anchor} ends before its alias")
             value, values, size = self._anchors[event.anchor]
             self._count(event, values, size)
+            self.has_alias = True
             return value
         values, size = self._values, self._bytes
         self._count(event, 1, len(getattr(event, "value", "")))
@@ -157,13 +163,12 @@ def lines_of(text: str, places: Sequence[tuple[int, Path]]) -> list[int]:
     ]
 
 
-def nodes(text: str) -> Iterator[Any]:
-    """Yields the tree of each document that a reader has taken. An alias is an empty scalar."""
+def tree(text: str) -> Any:
+    """Returns the nodes of a text with one document and no alias. An anchor may come twice."""
 
     def node(event: Any) -> Any:
         if not isinstance(event, yaml.CollectionStartEvent):
-            value = getattr(event, "value", None)
-            return yaml.ScalarNode("", value, event.start_mark, event.end_mark)
+            return yaml.ScalarNode("", event.value, event.start_mark, event.end_mark)
         inside = []
         while not isinstance(last := next(events), yaml.CollectionEndEvent):
             inside.append(node(last))
@@ -173,8 +178,8 @@ def nodes(text: str) -> Iterator[Any]:
         return yaml.MappingNode("", pairs, event.start_mark, last.end_mark, event.flow_style)
 
     # Then a position in bytes is also one in characters.
-    events = _events(re.sub(r"[^\0-~]", "x", text))
-    return (node(each) for each in events if isinstance(each, yaml.NodeEvent))
+    events = iter(yaml.parse(re.sub(r"[^\0-~]", "x", text), yaml.CSafeLoader))
+    return node(next(each for each in events if isinstance(each, yaml.NodeEvent)))
 
 
 def refuse_line_end(text: str, pattern: str) -> None:
@@ -243,6 +248,7 @@ def _inside(events: Iterator[Any]) -> Iterator[Any]:
     return takewhile(lambda each: not isinstance(each, yaml.CollectionEndEvent), events)
 
 
+@lru_cache(4096)
 def _plain(text: str) -> object:
     """The value of a scalar without quotes."""
     if text in _WORDS:

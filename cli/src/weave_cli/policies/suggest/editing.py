@@ -7,9 +7,11 @@ the layout of other lines, and move or lose the comments beside an entry that co
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache, reduce
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 import yaml
@@ -22,8 +24,9 @@ from weave_cli.policies.kubernetes_yaml import (
     ODD_LINE_END,
     Reader,
     decode,
-    nodes,
+    lines_of,
     refuse_line_end,
+    tree,
 )
 from weave_cli.policies.policy_files import checked
 from weave_cli.policies.record import words
@@ -46,12 +49,12 @@ class _Edit(NamedTuple):
     text: str = ""
 
 
-class _Place(NamedTuple):
-    """A policy in a text. `is_plain`: its document has no alias."""
+class _Document(NamedTuple):
+    """`start` counts the lines before it."""
 
-    raw: Any
-    node: Any
-    is_plain: bool
+    start: int
+    has_alias: bool
+    objects: list[Found]
 
 
 class PolicyFile:
@@ -67,11 +70,17 @@ class PolicyFile:
             raise Unusable(f"{name}: line 1: this is JSON, and --update changes only YAML")
         try:
             refuse_line_end(self._text, ODD_LINE_END)
-            objects = self._objects()
+            self._documents = self._read()
         except ValueError as error:
             raise Unusable(f"{name}: {printable(str(error))}") from error
-        self._places = _places(self._text, objects)
-        self.policies = [Policy(e.raw, namespace, is_editable=e.is_plain) for e in self._places]
+        found = [(n, e) for n, document in enumerate(self._documents) for e in document.objects]
+        # The document of each policy, and the path in it.
+        self._places = [(number, each.path) for number, each in found if each.is_policy]
+        self.policies = [
+            Policy(each.raw, namespace, is_editable=not self._documents[number].has_alias)
+            for number, each in found
+            if each.is_policy
+        ]
         seen = set()
         for at, policy in enumerate(self.policies):
             if str(policy) in seen and not policy.is_for_one_call:
@@ -79,7 +88,7 @@ class PolicyFile:
             if policy.problems:
                 raise self._error(at, printable(f"{policy}: {policy.problems[0]}"))
             seen.add(str(policy))
-        others = (each.raw for found in objects for each in found if not each.is_policy)
+        others = (each.raw for _, each in found if not each.is_policy)
         if kinds := {f"{each['kind']} ({each.get('apiVersion')})": None for each in others}:
             text = f"these are no policies of weave-net, and stay: {words.few(list(kinds))}"
             warn(printable(f"note: {name}: {text}"))
@@ -91,19 +100,15 @@ class PolicyFile:
         if not first and not last and not any(each.added or each.removed for each in drafts):
             return (self._mark + text).encode(self._encoding)
         text += self._newline * (bool(text) and not text.endswith("\n"))
-        places, notes = self._places, suggestion.notes
-        if added := [at for at, each in enumerate(drafts) if each.added]:
-            text, places = self._edited(
-                text, added, lambda t, at: _adding(t, self._places[at].node, drafts[at], notes[at])
-            )
-        if pruned := [at for at, each in enumerate(drafts) if each.removed]:
-            before = places
-            text, places = self._edited(
-                text, pruned, lambda t, at: _removing(t, before[at].node, drafts[at])
-            )
-        for at, draft in enumerate(drafts):
-            if places[at].raw != draft.result():
-                raise self._error(at, _LAYOUT)
+        lines = text.split("\n")
+        starts = [0, *(each.start for each in self._documents[1:]), len(lines) - 1]
+        parts = ["".join(f"{each}\n" for each in lines[a:b]) for a, b in pairwise(starts)]
+        changed: defaultdict[int, list[int]] = defaultdict(list)
+        for at in (at for at, each in enumerate(drafts) if each.added or each.removed):
+            changed[self._places[at][0]].append(at)
+        for number, policies in changed.items():
+            parts[number] = self._edited(parts[number], policies, suggestion)
+        text = "".join(parts)
         # The names must be open before a NetworkPolicy closes egress.
         at = head.end() if (head := _HEAD.match(text)) else 0
         first += "---\n" * bool(first and not text.startswith("---", at))
@@ -111,58 +116,52 @@ class PolicyFile:
         text = f"{text[:at]}{first}{text[at:]}{last}"
         return (self._mark + text).encode(self._encoding)
 
-    def _objects(self) -> list[list[Found]]:
-        """Those of each document. Raises ValueError."""
+    def _read(self) -> list[_Document]:
+        """Raises ValueError."""
         reader = Reader()
-        objects = [found for _, found in checked(self._name, self._text, reader)]
+        found = checked(self._name, self._text, reader)
+        documents = [_Document(reader.start, reader.has_alias, objects) for _, objects in found]
         for line, key, _ in (each for each in reader.repeated if each[2] == 1):
             raise ValueError(f"line {line}: a second `{key}`; a line with --- may be missing")
-        return objects
+        return documents
 
-    def _edited(
-        self, text: str, numbers: Sequence[int], edit: Callable[[str, int], Iterator[_Edit]]
-    ) -> tuple[str, list[_Place]]:
-        """The text after the edits of these policies, and all policies in it."""
-        edits: list[_Edit] = []
-        for at in numbers:
-            try:
-                edits += edit(text, at)
-            except (LookupError, ValueError) as error:
-                raise self._error(at, _LAYOUT) from error
+    def _edited(self, text: str, policies: Sequence[int], suggestion: Suggestion) -> str:
+        """One document after the changes of these policies in it."""
+        drafts, at = suggestion.drafts, policies[0]
+        expected = {e.path: e.raw for e in self._documents[self._places[at][0]].objects}
+        expected |= {self._places[each][1]: drafts[each].result() for each in policies}
+        try:
+            for is_adding in (True, False):
+                # A list may have as many keys as items.
+                root, step = cache(tree), cache(lambda node, key: _nearest(node, (key,)))
+                edits: list[_Edit] = []
+                for at in (
+                    e for e in policies if (drafts[e].added if is_adding else drafts[e].removed)
+                ):
+                    node = reduce(step, self._places[at][1], root(text))
+                    if is_adding:
+                        edits += _adding(text, node, drafts[at], suggestion.notes[at])
+                    else:
+                        edits += _removing(text, node, drafts[at])
+                text = self._applied(text, edits)
+            [document] = Reader().documents(text)
+            is_right = {each.path: each.raw for each in objects_in(document)} == expected
+        except (LookupError, ValueError, Mistake, yaml.YAMLError) as error:
+            raise self._error(at, _LAYOUT) from error
+        if not is_right:
+            raise self._error(policies[0], _LAYOUT)
+        return text
+
+    def _applied(self, text: str, edits: Sequence[_Edit]) -> str:
         parts, done = list[str](), 0
         for start, end, new in sorted(edits, key=lambda each: each[:2]):
             parts += text[done:start], new.replace("\n", self._newline)
             done = max(done, end)
-        text, objects = "".join([*parts, text[done:]]), list[list[Found]]()
-        try:
-            for document in Reader().documents(text):
-                objects.append([] if document is None else list(objects_in(document)))
-        except (ValueError, Mistake) as error:
-            count = sum(each.is_policy for found in objects for each in found)
-            at = next((each for each in numbers if each >= count), numbers[-1])
-            raise self._error(at, f"{_LAYOUT}; its result would have, in {error}") from error
-        if len(places := _places(text, objects)) != len(self._places):
-            raise self._error(numbers[0], _LAYOUT)
-        return text, places
+        return "".join([*parts, text[done:]])
 
     def _error(self, at: int, text: str) -> Unusable:
-        return Unusable(f"{self._name}: line {self._places[at].node.start_mark.line + 1}: {text}")
-
-
-def _places(text: str, objects: Sequence[Sequence[Found]]) -> list[_Place]:
-    # A list may have as many keys as items.
-    places, step, has_alias = [], cache(lambda node, key: _nearest(node, (key,))), "*" in text
-    for root, found in zip(nodes(text), objects, strict=True):
-        is_plain = not has_alias or _is_tree(root)
-        places += [
-            _Place(e.raw, reduce(step, e.path, root), is_plain) for e in found if e.is_policy
-        ]
-    return places
-
-
-def _is_tree(node: Any) -> bool:
-    """A change of an anchor's value would also change that of its alias."""
-    return node.value is not None and all(map(_is_tree, _children(node)))
+        [line] = lines_of(self._text, [self._places[at]])
+        return Unusable(f"{self._name}: line {line}: {text}")
 
 
 def _children(node: Any) -> list[Any]:
@@ -281,10 +280,8 @@ def _removing(text: str, node: Any, draft: Draft) -> Iterator[_Edit]:
                 end = listed.value[at + 1].start_mark.index
             else:
                 end = _end(listed) - 1
-            margin = " " * entry.start_mark.column
-            yield _Edit(
-                start, end, "".join(f" {e}\n{margin}" for e in _COMMENT.findall(text, start, end))
-            )
+            column, inside = entry.start_mark.column, _COMMENT.findall(text, start, end)
+            yield _Edit(start, end, "".join(f" {each}\n{' ' * column}" for each in inside))
         if not kept and not listed.flow_style:
             end = text.index(":", _end(key)) + 1
             yield _Edit(end, end, " []")

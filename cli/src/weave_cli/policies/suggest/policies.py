@@ -155,7 +155,7 @@ class Policy:
     @cached_property
     def has_blocks(self) -> bool:
         """Whether a rule has addresses."""
-        return any(each.lengths for each in self._peers.values())
+        return any(isinstance(e, Networks) for rule in self.rules for e in rule.peers.values())
 
     @cached_property
     def keys(self) -> set[str]:
@@ -180,10 +180,13 @@ class Policy:
         if direction in self.directions:
             server = own if direction == INGRESS else end
             pod = known.pods(server)[0] if isinstance(server, Workload) else None
+            # Each peer and each port is in some hit. All their pairs could be millions.
+            first: dict[Rule, list[Path]] = {}
             for rule, peer in self._peers[direction].find(known, end):
-                for path, ports in rule.ports.items():
-                    if has_port(ports, port, pod):
-                        yield Hit(rule, peer, path)
+                if (paths := first.get(rule)) is None:
+                    paths = [path for path, each in rule.ports.items() if has_port(each, port, pod)]
+                    first[rule] = paths[:1]
+                yield from (Hit(rule, peer, path) for path in paths)
 
     @cached_property
     def _peers(self) -> dict[str, _Peers]:
@@ -192,8 +195,8 @@ class Policy:
     def _rule(self, direction: str, at: int, rule: model.Rule) -> Rule:
         way, field = WAYS[direction], "ports" if self.kind == PLAIN else "protocols"
         peers: dict[Path, Peer | None] = {}
-        if self.problems:
-            # What npc makes of it has no place in the object.
+        if self.problems or self._is_in_order(direction, at, rule):
+            # After a problem, what npc makes of the rule has no place in the object.
             parts = (part for each in rule.peers or () for part in _single(each))
             peers |= {(way, number): each for number, each in enumerate(parts)}
             ports: Iterable[Ports] = rule.ports or ()
@@ -216,6 +219,13 @@ class Policy:
             {(): None} if rule.ports is None else {(field, n): e for n, e in enumerate(ports)},
             is_opaque,
         )
+
+    def _is_in_order(self, direction: str, at: int, rule: model.Rule) -> bool:
+        """Whether npc has joined or moved no entry, so that none must be read again."""
+        raw, peers = self.plain["spec"][direction][at], rule.peers or ()
+        counts = len(raw.get(WAYS[direction], ())), len(raw.get("ports", ()))
+        has_pods = self.kind == PLAIN and all(isinstance(each, PodGroup) for each in peers)
+        return has_pods and counts == (len(peers), len(rule.ports or ()))
 
     def _entries(self, raw: Object) -> Iterator[tuple[Path, Peer]]:
         if self.kind == PLAIN:
@@ -287,7 +297,7 @@ class _Peers:
         self._pods = Index[tuple[Rule, Path]]()
         # By the length and the leading bits of a block, or by a name.
         self._others: defaultdict[object, list[tuple[Rule, Path]]] = defaultdict(list)
-        self.lengths: set[int] = set()
+        self._lengths: set[int] = set()
         for rule in rules:
             for path, peer in rule.peers.items():
                 if peer is None:
@@ -296,7 +306,7 @@ class _Peers:
                     self._pods.add(peer, (rule, path))
                 elif isinstance(peer, Networks):
                     self._others[_start(peer.listed[0], peer.listed[0].length)].append((rule, path))
-                    self.lengths.add(peer.listed[0].length)
+                    self._lengths.add(peer.listed[0].length)
                 elif isinstance(peer, Names):
                     self._others[peer.patterns[0]].append((rule, path))
 
@@ -306,7 +316,7 @@ class _Peers:
             yield from self._pods.find(known.pods(end), known.namespaces)
         elif isinstance(end, Block):
             wanted = as_peer(end)
-            for length in (each for each in self.lengths if each <= wanted.listed[0].length):
+            for length in (each for each in self._lengths if each <= wanted.listed[0].length):
                 for rule, path in self._others.get(_start(wanted.listed[0], length), ()):
                     if isinstance(peer := rule.peers[path], Networks) and peer.covers(wanted):
                         yield rule, path
@@ -349,8 +359,8 @@ def value_at(raw: Any, path: Path) -> Any:
 def _by_name(group: PodGroup) -> PodGroup:
     """A selector that only names a namespace becomes that name, which an index can use."""
     where = group.namespaces
-    is_name = not isinstance(where, str) and len(where.requirements) == 1 and namespace_of(group)
-    return PodGroup(namespace_of(group), group.pods) if is_name else group
+    name = not isinstance(where, str) and len(where.requirements) == 1 and namespace_of(group)
+    return PodGroup(name, group.pods) if name else group
 
 
 def _single(peer: Peer) -> Sequence[Peer]:

@@ -129,7 +129,8 @@ class Selectors:
         own, matched = self._labels[workload], partial(self._matched, workload.namespace)
 
         def narrowed(chosen: Selector, narrower: Selector) -> Selector:
-            return narrower if len(matched(narrower)) < len(matched(chosen)) else chosen
+            count = len(matched(chosen))
+            return narrower if count > 1 and len(matched(narrower)) < count else chosen
 
         common = common_labels(own)
         lasting = [k for k, v in sorted(common.items()) if is_lasting(k, v, workload.name)]

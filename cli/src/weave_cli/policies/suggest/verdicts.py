@@ -14,7 +14,7 @@ from weave_model.workloads import Workload
 from weave_policy import spans
 from weave_policy.facts import Pod
 from weave_policy.groups import is_member
-from weave_policy.policy import Direction, Names, Networks, Nodes, Peer, Policy, Rule
+from weave_policy.policy import Direction, Names, Networks, Nodes, Peer, Policy, Rule, Tier
 from weave_policy.tiers import Judgement, judgement
 
 
@@ -39,7 +39,10 @@ def verdicts(policies: Policies, call: Call) -> set[Judgement]:
             others = known.present(end) if isinstance(end, Workload) else [None]
             blocks = [end] if isinstance(end, Block) else map(Block.of, known.ranges)
             node = nodes.get(end)
-            for position in _positions(blocks, listed, direction) or [-1]:
+            # A closed workload may have thousands of blocks, and gets its rule in any case.
+            is_closed = isinstance(end, Block) and policies.isolating(call.own, call.direction)
+            cutting = [e for e in listed if not (is_closed and e.tier is Tier.NETWORK_POLICY)]
+            for position in _positions(blocks, cutting, direction) or [-1]:
                 found |= {
                     judgement(listed, _Matcher(direction, known, call, pod, each, position, node))
                     for each in others

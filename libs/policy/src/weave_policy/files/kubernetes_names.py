@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 
 _DNS_LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 _SUBDOMAIN = re.compile(rf"(?=.{{,253}}$){_DNS_LABEL}(\.{_DNS_LABEL})*")
@@ -18,6 +19,7 @@ def check_name(name: str) -> None:
         raise ValueError(f"the name {name!r:.80} is not a DNS name in lower case")
 
 
+@lru_cache(256)
 def check_key(key: str) -> None:
     """The key of a label or annotation."""
     prefix, slash, name = key.rpartition("/")

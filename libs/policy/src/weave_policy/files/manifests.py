@@ -9,6 +9,7 @@ import difflib
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -30,9 +31,8 @@ _API_VERSIONS = {
 }
 # The API server gives each namespace this label.
 _OWN_NAME = "kubernetes.io/metadata.name"
-_GROUPS = [versions[0].partition("/")[0] for versions in _API_VERSIONS.values()]
+_GROUPS = tuple(versions[0].partition("/")[0] for versions in _API_VERSIONS.values())
 _STAGED = f"the annotation {ANNOTATION} is left out: the result shows the policy as enforced"
-_BY_SPELLING = {kind.lower(): kind for kind in _API_VERSIONS}
 
 
 class Mistake(Invalid):
@@ -156,19 +156,25 @@ def _is_policy(path: Path, raw: Mapping[str, Any]) -> bool:
     spec = raw.get("spec")
     has_form = isinstance(spec, dict) and ("podSelector" in spec or "policyTypes" in spec)
     # Other projects have kinds of the same or a similar name.
-    if "." in group and not difflib.get_close_matches(group, _GROUPS, cutoff=0.85):
+    if "." in group and not _similar(group[:100], _GROUPS, 0.85):
         return kind in _API_VERSIONS and has_form and "k8s" in group
     if kind in _API_VERSIONS:
         return True
     if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
         text = f"{kind} is not enforced; write it as a {cluster_policy.KIND}"
         raise Mistake((*path, "kind"), text)
-    similar = [_BY_SPELLING[e] for e in difflib.get_close_matches(kind.lower(), _BY_SPELLING, n=1)]
+    similar = [*_similar(kind[:100].lower(), tuple(_API_VERSIONS), 0.6)]
     similar += [network_policy.KIND] * has_form
     similar += [cluster_policy.KIND] * (group == cluster_policy.GROUP)
     if similar:
         raise Mistake((*path, "kind"), f"{kind!r:.80} is not known here; is {similar[0]} meant?")
     return False
+
+
+@lru_cache(64)
+def _similar(word: str, known: tuple[str, ...], cutoff: float) -> tuple[str, ...]:
+    spellings = {each.lower(): each for each in known}
+    return tuple(spellings[e] for e in difflib.get_close_matches(word, spellings, 1, cutoff))
 
 
 def _check(path: Path, raw: Mapping[str, Any]) -> None:

@@ -81,7 +81,8 @@ class _CheckedSelector(_Selector):
         for path, key, value in self.pairs():
             with _at(*path):
                 names.check_labels({key: value})
-        parse_selector(msgspec.to_builtins(self))
+        if self.match_expressions:
+            parse_selector(msgspec.to_builtins(self))
 
 
 class _IpBlock(_Object):
