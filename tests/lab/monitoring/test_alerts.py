@@ -100,6 +100,20 @@ def test_service_without_an_answer_is_one_problem(lab: Lab, assert_alerts: Check
     wait_until(lambda: not problems(node))
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize("service", ["gossip", "router", "cni-shim"])
+def test_each_other_service_without_an_answer_is_one_problem(lab: Lab, service: str) -> None:
+    node = lab.node("n3")
+    node.kill(service)
+    try:
+        wait_until(lambda: f'weave_service_up{{service="{service}"}} 0' in scrape(node))
+
+        assert problems(node) == [(service, "no-answer")]
+    finally:
+        node.start(service)
+    wait_until(lambda: not any(map(problems, lab.nodes())))
+
+
 def test_full_pod_cidr_fires_a_critical_alert(lab: Lab, assert_alerts: Check) -> None:
     # The nodes have three of the fourteen addresses.
     for number in range(11):
