@@ -8,6 +8,7 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -15,11 +16,14 @@ from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
 
+from weave_model.problem import Problem, Severity
 from weave_runtime.configuration.config import ConfigError, load
+from weave_runtime.lifecycle import preflight
 from weave_runtime.lifecycle.options import MetricsOptions
 from weave_runtime.metrics.gathering import gather, gather_failures
 from weave_runtime.metrics.metrics_port import MetricsPort
 from weave_runtime.network.http import HttpServer, Page
+from weave_runtime.problems import problem_file
 from weave_runtime.rpc.server import Server
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.testing.waiting import eventually
@@ -153,3 +157,17 @@ async def test_failing_work_and_a_stopped_service_are_gathered() -> None:
         f"remote: the service does not answer on {closed}",
     ]
     assert 'weave_service_failures{service="host"} 1.0' in metrics
+
+
+async def test_service_that_waits_before_its_start_exports_the_reason(tmp_path: Path) -> None:
+    found = Problem("gossip", "other-network", Severity.ERROR, "Calico serves this node", "Move")
+    problem_file.write(tmp_path, [found])
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    config: Any = SimpleNamespace(http_addr=address, socket_path=tmp_path / "api.sock")
+    series = 'weave_problems{kind="other-network",service="gossip",severity="error"} 1.0'
+
+    async with preflight.staying_up(config, str):
+        assert series in await gather([("gossip", address)])
+        problem_file.write(tmp_path, [])
+        assert "other-network" not in await gather([("gossip", address)])

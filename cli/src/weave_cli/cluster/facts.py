@@ -11,7 +11,7 @@ from typing import NamedTuple
 from weave_cli.cluster.agents import Agents
 from weave_cli.console.failure import Unusable
 from weave_cli.policies.record.facts import Facts, Object
-from weave_cli.policies.suggest.policies import CLUSTER, PLAIN, Policy
+lazy from weave_cli.policies.suggest.policies import CLUSTER, PLAIN, Policy
 
 _WEBHOOKS = "validatingwebhookconfigurations,mutatingwebhookconfigurations,apiservices"
 _CONTROLLERS = "deployments", "statefulsets", "daemonsets", "cronjobs"

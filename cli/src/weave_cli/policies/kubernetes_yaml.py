@@ -18,7 +18,7 @@ from typing import Any
 import yaml
 
 from weave_cli.console.failure import Unusable
-from weave_policy.files.schemas import Path
+lazy from weave_policy.files.schemas import Path
 
 MARK = "\ufeff"
 MAX_BYTES = 8 << 20

@@ -15,9 +15,9 @@ from weave_cli.console.terminal import warn
 from weave_cli.console.text import printable
 from weave_cli.policies.kubernetes_yaml import MARK, MAX_BYTES, Reader, decode, lines_of
 from weave_cli.policies.record import words
-from weave_policy import network_policy
-from weave_policy.files.manifests import Found, Mistake, objects_in
-from weave_policy.policy import Direction
+lazy from weave_policy import network_policy
+lazy from weave_policy.files.manifests import Found, Mistake, objects_in
+lazy from weave_policy.policy import Direction
 
 Document = npc_pb2.DryRunRequest.Document
 
