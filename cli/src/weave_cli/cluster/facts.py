@@ -25,12 +25,13 @@ _CRD = (
 # A list of all namespaces may be much larger than needed, so it replaces only many calls.
 _MOST_ROUNDS = 3
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+_Fetch = Callable[[], Iterable[Object]]
 
 
 class _Read(NamedTuple):
     """Without the objects, `lack` begins a remark. Empty: the command cannot do without them."""
 
-    fetch: Callable[[], Iterable[Object]]
+    fetch: _Fetch
     take: Callable[[Object], object]
     lack: str = ""
 
@@ -106,15 +107,15 @@ def read_policies(
     return policies, unread
 
 
-def _lists(
-    agents: Agents, kind: str, namespaces: Collection[str]
-) -> list[Callable[[], list[Object]]]:
+def _lists(agents: Agents, kind: str, namespaces: Collection[str]) -> list[_Fetch]:
     """Calls that together list a kind in these namespaces. For many, one kubectl lists all."""
-    calls = [partial(agents.kubectl.objects, kind, each) for each in sorted(namespaces)]
+    calls: list[_Fetch] = [
+        partial(agents.kubectl.objects, kind, each) for each in sorted(namespaces)
+    ]
 
     def at_once() -> list[Object]:
         try:
-            listed = agents.kubectl.objects(kind)
+            listed: list[Object] = [*agents.kubectl.objects(kind)]
         except Unusable:
             # Few users may list all namespaces.
             listed = []
@@ -125,7 +126,7 @@ def _lists(
         return [each for each in listed if each["metadata"]["namespace"] in wanted]
 
     wanted = set(namespaces)
-    return [at_once] if len(calls) > _MOST_ROUNDS * agents.parallel else [*calls]
+    return [at_once] if len(calls) > _MOST_ROUNDS * agents.parallel else calls
 
 
 def version_for_names(agents: Agents) -> str:
