@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from cli.tests.web import applications
+from weave_cli.web.announcement import announcement
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server
 from weave_cli.web.testing.simulated import SimulatedCluster
@@ -40,16 +41,27 @@ class Plugin:
 
 
 @contextlib.asynccontextmanager
+async def page_of(nodes, key=KEY):
+    """Yields the announcement of a page with a simulated cluster."""
+    simulated = SimulatedCluster(nodes)
+    recorder = Recorder(simulated)
+    recorder.record(await simulated.cluster())
+    async with Server(0, key, simulated, recorder) as server:
+        recording = asyncio.create_task(recorder.run())
+        try:
+            yield announcement(server.port, key)
+        finally:
+            recording.cancel()
+
+
+@contextlib.asynccontextmanager
 async def serving(folder, edges, *options, **parts):
     """Fails at the end unless Ctrl-C ends the command without a traceback."""
     source = Path(__file__).with_name("stand_in_kubectl.py").read_text()
     (folder / "kubectl").write_text(f"#!{sys.executable} -S\n{source}")
     (folder / "kubectl").chmod(0o755)
-    simulated = SimulatedCluster(3)
-    recorder = Recorder(simulated)
-    recorder.record(await simulated.cluster())
-    async with Server(0, KEY, simulated, recorder) as server:
-        plugin = Plugin(folder, {"page": f"The page: http://127.0.0.1:{server.port}/{KEY}/"})
+    async with page_of(3) as page:
+        plugin = Plugin(folder, {"page": page})
         plugin.change(objects=applications.objects(edges), records=applications.records(edges))
         plugin.change(**{"refused": []} | parts)
         process = await asyncio.create_subprocess_exec(

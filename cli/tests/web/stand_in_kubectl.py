@@ -1,11 +1,12 @@
 """Plays kubectl for `kubectl weave web`. The file `cluster.json` beside it has the answers."""
 
 import json
-import signal
 import sys
+import time
 from pathlib import Path
 
-cluster = json.loads(Path(sys.argv[0]).with_name("cluster.json").read_text())
+file = Path(sys.argv[0]).with_name("cluster.json")
+cluster = json.loads(file.read_text())
 words = sys.argv[1:]
 options = dict(each.split("=", 1) for each in words if each.startswith("--") and "=" in each)
 
@@ -20,8 +21,11 @@ def is_asked(item):
 
 
 def stay(line):
+    """Another page in the file means that the pod of this one is gone."""
     print(line, flush=True)
-    signal.pause()
+    while json.dumps(cluster["page"]) in file.read_text():
+        time.sleep(0.2)
+    sys.exit("error: lost connection to pod")
 
 
 if refused := next((each for each in cluster["refused"] if each in words), None):
@@ -34,8 +38,10 @@ elif words[0] == "logs":
     print(cluster["page"])
 elif words[0] == "port-forward":
     port = words[-1].removeprefix(":")
+    if f":{port}/" not in cluster["page"]:
+        sys.exit("Error from server (NotFound): the pod is gone")
     stay(f"Forwarding from 127.0.0.1:{port} -> {port}")
-elif words[0] == "exec" and "web" in words:
+elif words[0] == "exec" and "for_plugin" in words[-1]:
     stay(cluster["page"])
 elif words[0] == "exec" and "flows" in words:
     print(json.dumps(cluster["records"][words[1].rpartition("-")[2]]))

@@ -17,6 +17,7 @@ from weave_cli.web.documents import Follower
 from weave_cli.web.model import Pod, Problem
 from weave_cli.web.node_source import NodeSource
 from weave_cli.web.recorder import Recorder
+from weave_cli.web.workload_map import workload_map
 from weave_client import AsyncNode
 from weave_client.testing.answers import N1, N2
 from weave_client.testing.node import FakeNode
@@ -105,6 +106,19 @@ async def test_why_gives_the_text_of_the_command(source: NodeSource) -> None:
     text = await source.why("shop/unknown", "shop/db", 80)
 
     assert "shop/unknown" in text
+
+
+async def test_map_does_not_call_recording_off_while_npc_is_down(
+    node: FakeNode, source: NodeSource
+) -> None:
+    node.answers["cni", "GetStatus"].enforces_policy = True
+    await asyncio.to_thread(node.down, "npc")
+    cluster = await source.cluster()
+
+    drawing = await workload_map(source, cluster.nodes, 60, "")
+
+    assert (drawing.off, "n1" in drawing.missing) == ("", True)
+    assert drawing.remarks[0].startswith("no answer from n1: npc")
 
 
 async def test_problems_of_the_router_are_on_the_page(source: NodeSource) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -13,8 +13,10 @@ import pytest_asyncio
 
 from cli.tests.browser import Browser, started
 from cli.tests.web.slow_link import slow_link
+from weave_cli.web import drawing
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server
+from weave_cli.web.testing import simulated
 from weave_cli.web.testing.simulated import WORKLOADS, SimulatedCluster
 from weave_runtime.testing.waiting import eventually
 
@@ -223,7 +225,7 @@ async def test_event_leads_to_the_state_at_its_time(browser: Browser) -> None:
         fault = "[...document.querySelectorAll('[aria-label=Events] button')].at(-1)"
         await page.browser.evaluate(f"{fault}.click()")
 
-        await page.browser.until("document.querySelector('.past + main .node.bad')")
+        await page.browser.until("document.querySelector('header:has(.past) + main .node.bad')")
 
 
 async def test_filter_leaves_only_blocked_connections(browser: Browser) -> None:
@@ -353,16 +355,21 @@ async def test_map_of_a_node_shows_rules_and_keeps_names_as_text(browser: Browse
 
 
 async def test_map_may_be_the_first_thing_that_is_drawn(browser: Browser, monkeypatch) -> None:
-    answer, is_drawn = Server._answer, asyncio.Event()
+    answer, is_drawn, has_map = Server._answer, asyncio.Event(), asyncio.Event()
 
     async def pods_come_late(server, question):
         if question[0] in ("pods", "flows"):
             await is_drawn.wait()
+        elif question == ["now", "0"]:
+            await has_map.wait()
+        elif question[0] == "workloads":
+            asyncio.get_running_loop().call_later(1, has_map.set)
         return await answer(server, question)
 
     monkeypatch.setattr(Server, "_answer", pods_come_late)
     async with opened(browser, 3):
         is_drawn.set()
+        await browser.until("document.querySelector('.talks .box')")
         assert await browser.evaluate("document.querySelectorAll('.talks .box').length") == 3
 
 
@@ -375,3 +382,154 @@ async def test_nothing_runs_out_of_its_card(browser: Browser) -> None:
 
         assert await browser.evaluate(f"{right} <= {edge}")
         assert len(set(await browser.evaluate(tops))) == 1
+
+
+IN_WINDOW = "(({ top, bottom }) => top >= 0 && bottom <= innerHeight)(%s.getBoundingClientRect())"
+
+
+def submit(form: str, **values: object) -> str:
+    return f"""{{
+        const form = document.querySelector({form!r});
+        for (const [name, value] of Object.entries({values})) form.elements[name].value = value;
+        form.requestSubmit();
+    }}"""
+
+
+async def test_header_says_that_a_hanging_server_left_stale_data(
+    browser: Browser, monkeypatch
+) -> None:
+    answer, may_answer = Server._answer, asyncio.Event()
+
+    async def hanging(server, question):
+        await may_answer.wait()
+        return await answer(server, question)
+
+    async with opened(browser, 3):
+        await browser.evaluate("scrollTo(0, 9999)")
+        monkeypatch.setattr(Server, "_answer", hanging)
+        await browser.until("/is \\d+ s old/.test(document.querySelector('.lost')?.innerText)")
+
+        assert await browser.evaluate(IN_WINDOW % "document.querySelector('.lost')")
+        assert not await browser.evaluate("document.querySelector(':is(header, .map) .good')")
+        assert "No problem" not in await browser.evaluate(text_of("header"))
+        await browser.picture("stale")
+        may_answer.set()
+        await browser.until("document.querySelector('header:not(:has(.lost)) .good')")
+        browser.errors.clear()
+
+
+async def test_dead_services_leave_no_node_reachable(browser: Browser, monkeypatch) -> None:
+    async with opened(browser, 3) as page:
+        last = replace(await page.cluster.cluster(), silent=("gossip", "router"))
+        monkeypatch.setattr(page.cluster, "cluster", lambda: asyncio.sleep(0, last))
+        await browser.until("document.querySelector('.lost')")
+
+        assert "no answer from gossip, router" in await browser.evaluate(text_of("header"))
+        assert await browser.evaluate("document.querySelectorAll('.node.unknown').length") == 2
+        assert "Lost" not in await browser.evaluate(text_of("main"))
+
+
+async def test_notice_of_the_past_stays_in_sight(browser: Browser) -> None:
+    async with opened(browser, 3) as page:
+        page.cluster.isolate(2)
+        await browser.until("document.querySelector('[aria-label=Events] button')")
+        await browser.evaluate("document.querySelector('[aria-label=Events] button').click()")
+        await browser.until("/\\d s ago/.test(document.querySelector('.past')?.innerText)")
+        await browser.evaluate("scrollTo(0, 9999)")
+
+        assert await browser.evaluate(IN_WINDOW % "document.querySelector('.past')")
+        assert "does not follow the slider" in await browser.evaluate(text_of(".screen"))
+
+
+async def test_node_that_is_cut_off_is_one_problem_of_no_other_node(browser: Browser) -> None:
+    async with opened(browser, 3) as page:
+        page.cluster.isolate(2)
+        await browser.until("document.querySelector('.node.bad')")
+
+        assert "1 problem" in await browser.evaluate(text_of(".summary"))
+        assert await browser.evaluate("document.querySelectorAll('.node.good').length") == 2
+
+
+async def test_further_problems_are_counted(browser: Browser) -> None:
+    async with opened(browser, 10) as page:
+        for number in range(2, 9):
+            page.cluster.cut(1, number)
+
+        await browser.until("document.querySelector('summary')?.innerText === '4 more problems'")
+
+
+async def test_matrix_follows_a_new_policy(browser: Browser, monkeypatch) -> None:
+    async with opened(browser, 3) as page:
+        await browser.resize(1366, 768)
+        await browser.evaluate(submit(".ports"))
+        await browser.until("document.querySelector('.verdict.bad')")
+        pod = next(each.name for each in page.cluster.pods() if each.name.startswith("shop/db"))
+        monkeypatch.setattr(simulated, "_DENIED", ("shop/web", pod))
+
+        await browser.until("document.querySelector('.verdict.fair')")
+        await browser.evaluate("document.querySelector('.verdict.fair').click()")
+        await browser.until("document.querySelector('[aria-label=Reason] pre')")
+        await browser.picture("policies-some")
+        assert f"to {pod} is denied" in await browser.evaluate(text_of("[aria-label=Reason]"))
+        hidden = "((e) => e.scrollWidth - e.clientWidth)(document.querySelector('.answer pre'))"
+        assert await browser.evaluate(hidden) == 0
+        await browser.press("Escape")
+        await browser.until("!document.querySelector('[aria-label=Reason]')")
+
+
+async def test_each_pair_of_a_large_namespace_is_on_some_page(browser: Browser) -> None:
+    async with opened(browser, 30, {f"shop/w{n:02}": ("shop/w00", 80) for n in range(19)}):
+        await browser.evaluate(submit(".ports"))
+        await browser.until("document.querySelector('[name=Columns]')")
+        await browser.evaluate(
+            """{
+                const pages = document.querySelector('[name=Columns]');
+                pages.value = 1;
+                pages.dispatchEvent(new Event('change'));
+            }"""
+        )
+
+        await browser.until("document.querySelector('[aria-label^=\"shop/w00 to shop/w18\"]')")
+
+
+async def test_map_says_some_and_keeps_its_choices(browser: Browser, monkeypatch) -> None:
+    monkeypatch.setattr(drawing, "_is_partial", lambda link: bool(link.blocked))
+    async with opened(browser, 3):
+        await browser.until("document.querySelector('.talks .box')")
+        await browser.click('.talks .box[data-name="shop"]')
+        await browser.click(".talks .arrow.blocked")
+        assert "(41) some" in await browser.evaluate(text_of(".arrow.blocked"))
+        assert "only some of the pods" in await browser.evaluate(text_of("[aria-label=Arrow]"))
+        await browser.press("Escape")
+        assert not await browser.evaluate("document.querySelector('[aria-label=Arrow]')")
+
+        await browser.call("Page.navigate", url=await browser.evaluate("location.href"))
+        await browser.until("document.querySelector('.talks .box')")
+        assert await browser.evaluate("!!document.querySelector('.box[data-name=\"shop/db\"]')")
+
+
+async def test_workload_that_everything_calls_stays_readable(browser: Browser) -> None:
+    callers = {f"team-{n // 10}/w{n}": ("shop/db", 80) for n in range(300)}
+    async with opened(browser, 3, callers):
+        await browser.resize(1366, 768)
+        await browser.until("document.querySelector('.talks .box')")
+        for name in ("shop", "shop/db"):
+            await browser.click(f'.talks .box[data-name="{name}"]')
+        await browser.picture("map-hub", is_whole=False)
+
+        assert await browser.evaluate("document.querySelectorAll('.talks .box').length") == 301
+        assert await browser.evaluate("document.querySelector('.talks svg').getScreenCTM().a") > 0.7
+        assert await browser.evaluate(
+            IN_WINDOW % "document.querySelector('.box[aria-pressed=true]')"
+        )
+
+
+async def test_click_on_the_ring_selects_the_owner(browser: Browser) -> None:
+    async with opened(browser, 3):
+        await browser.until("document.querySelector('.talks .box')")
+        await browser.evaluate("document.querySelector('.ring').scrollIntoView({block: 'center'})")
+        x, y = await browser.middle(".ring svg")
+        for kind in ("mousePressed", "mouseReleased"):
+            await browser.mouse(kind, x - 76, y, button="left", clickCount=1)
+
+        await browser.until("document.querySelector('#node-2').ariaSelected === 'true'")

@@ -1,6 +1,7 @@
 """What the server of `kubectl weave web` answers."""
 
 import asyncio
+import contextlib
 import json
 import socket
 import threading
@@ -11,7 +12,7 @@ from dataclasses import replace
 import pytest
 
 from cli.tests.web import applications
-from cli.tests.web.plugin import KEY, serving
+from cli.tests.web.plugin import KEY, page_of, serving
 from weave_cli.cluster import web_proxy
 from weave_cli.console.failure import Unusable
 
@@ -58,6 +59,14 @@ async def test_api_server_nodes_visitors_and_names_have_their_own_boxes(tmp_path
     assert (git["connections"], git["ends"].count("198.51.")) == (3 * 140, 3)
 
 
+async def test_blocked_call_does_not_get_the_time_of_one_that_worked(tmp_path):
+    blocked = next(each for each in EDGES if each.blocked)
+    async with serving(tmp_path, [replace(blocked, answered=1)]) as plugin:
+        drawing = await get(plugin.address + MAP)
+
+    assert [e["ports"][0]["is_timed"] for e in drawing["arrows"] if e["is_blocked"]] == [False]
+
+
 async def test_each_question_finds_the_present_agents(tmp_path):
     async with serving(tmp_path, EDGES, refused=["agent-n3"]) as plugin:
         before = await get(plugin.address + MAP)
@@ -84,6 +93,19 @@ async def test_permanent_pod_draws_the_map_for_a_user_without_exec(tmp_path):
         assert ("shop/web", "shop/cart") in arrows(await get(plugin.address + MAP))
 
 
+@pytest.mark.parametrize("labels", [{}, {"app": "weave-net-web"}], ids=["agent", "web.enabled"])
+async def test_same_address_leads_to_the_next_pod(tmp_path, labels):
+    objects = [*applications.objects(EDGES), applications.running("page", "n1", labels)]
+    async with page_of(4, "other") as page, serving(tmp_path, EDGES, objects=objects) as plugin:
+        plugin.change(page=page)
+        async with asyncio.timeout(60):
+            nodes = ()
+            while len(nodes) != 4:
+                await asyncio.sleep(0.1)
+                with contextlib.suppress(OSError):
+                    nodes = (await get(f"{plugin.address}now/0"))["nodes"]
+
+
 async def test_map_says_how_to_turn_recording_on(tmp_path):
     empty = applications.records([]).items()
     records = {name: replace(each, since=each.until, namespaces=()) for name, each in empty}
@@ -93,8 +115,9 @@ async def test_map_says_how_to_turn_recording_on(tmp_path):
 
 async def test_nothing_is_served_without_the_key(tmp_path):
     async with serving(tmp_path, EDGES) as plugin:
-        root = plugin.address.removesuffix(f"{KEY}/")
-        for path in ("", KEY, MAP, f"wrong/{MAP}", f"{KEY}x/now/0", f"{KEY}/workloads/x"):
+        key = plugin.address.split("/")[3]
+        root = plugin.address.removesuffix(f"{key}/")
+        for path in ("", key, MAP, f"{KEY}/now/0", f"{key}x/now/0", f"{key}/workloads/x"):
             with pytest.raises(urllib.error.HTTPError, match="404") as refusal:
                 await get(root + path)
             refusal.value.close()
@@ -109,12 +132,13 @@ def test_slow_map_is_drawn_once(monkeypatch):
         return b"{}"
 
     monkeypatch.setattr(web_proxy, "_WAIT_S", 0)
-    with web_proxy.Proxy(0, draw) as proxy, proxy.serving(KEY):
-        early = [proxy.answer(f"/{KEY}/{MAP}shop")[2] for _ in range(2)]
+    with web_proxy.Proxy(0, draw) as proxy, proxy.serving():
+        path = f"/{proxy.url.split('/')[3]}/{MAP}shop"
+        early = [proxy.answer(path)[2] for _ in range(2)]
         may_end.set()
         monkeypatch.setattr(web_proxy, "_WAIT_S", 60)
 
-        assert (early, proxy.answer(f"/{KEY}/{MAP}shop")[2]) == ([b"null"] * 2, b"{}")
+        assert (early, proxy.answer(path)[2]) == ([b"null"] * 2, b"{}")
         assert (asked, proxy.server_address[0]) == ([(60, "shop")], "127.0.0.1")
 
 

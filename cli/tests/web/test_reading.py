@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.router.v1 import documents_pb2
@@ -104,15 +106,34 @@ def test_faulty_path_of_this_node_is_not_repeated_from_the_other_end() -> None:
 def test_problems_name_their_service_or_node() -> None:
     ipam = ipam_status()
     ipam.problem_list.add(service="ipam", cause="few addresses are left", remedy="Widen it")
-    answers = Answers(ipam=ipam, gossip=gossip_status(), problems={"router": "router: is down"})
+    gossip = gossip_status()
+    gossip.problem_list.add(service="gossip", kind="peers-unreachable", cause="no n3", remedy="Go")
+    answers = Answers(ipam=ipam, gossip=gossip, problems={"router": "router: is down"})
 
     found = read(answers, Documents()).problems
 
     assert found == (
         Problem("router", f"is down. {read_log('router')}"),
+        Problem("mesh", "no n3. Go"),
         Problem("ipam", "few addresses are left. Widen it"),
-        Problem("n3", "the node is unreachable"),
     )
+
+
+def test_node_that_is_alone_has_one_problem() -> None:
+    gossip = gossip_status()
+    for kind in ("mesh-silent", "peers-unreachable"):
+        gossip.problem_list.add(service="gossip", kind=kind, cause=kind, remedy="Go")
+
+    assert read(Answers(gossip), Documents()).problems == (Problem("gossip", "mesh-silent. Go"),)
+
+
+def test_dead_agent_is_one_problem() -> None:
+    silent = dict.fromkeys(("gossip", "ipam", "router", "cni", "npc"), "no answer")
+
+    cluster = read(replace(ANSWERS, problems=silent), Documents())
+
+    assert [each.part for each in cluster.problems] == ["agent"]
+    assert cluster.silent == tuple(silent)
 
 
 def test_cluster_is_empty_before_any_service_answers() -> None:

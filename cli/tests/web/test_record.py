@@ -8,14 +8,17 @@ import json
 import random
 from dataclasses import replace
 
-from weave_cli.web.events import events
+import pytest
+
+from weave_cli.web.events import SETTLE_S, Journal
 from weave_cli.web.history import History
 from weave_cli.web.live import Live
-from weave_cli.web.model import Cluster
+from weave_cli.web.model import Cluster, Limit, Problem
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.testing.simulated import SimulatedCluster
 from weave_cli.web.traffic import MAX_KINDS, Minute, Traffic
 from weave_client import End, Flow
+from weave_model.version import VERSION
 
 
 def flow(port: int, state: str = "new", source: str = "shop/web") -> Flow:
@@ -32,58 +35,104 @@ def flow(port: int, state: str = "new", source: str = "shop/web") -> Flow:
     )
 
 
-async def test_fault_and_its_end_are_events() -> None:
+def events(first: Cluster, *later: Cluster) -> list[tuple[str, str, str]]:
+    """Each of the later states lasts for a while."""
+    journal = Journal()
+    journal.events(first, 0)
+    states = (state for state in later for _ in range(3))
+    found = (e for at, state in enumerate(states, 1) for e in journal.events(state, at * SETTLE_S))
+    return [(each.kind, each.part, each.text) for each in found]
+
+
+def repairs(*states: Cluster) -> list[str]:
+    return [text for kind, _, text in events(*states) if kind == "repair"]
+
+
+async def states(*, cut: tuple[int, int] = (0, 2)) -> tuple[Cluster, Cluster, Cluster]:
+    """A healthy cluster, the same with a cut path, and then with n3 cut off."""
     simulated = SimulatedCluster(3)
     healthy = await simulated.cluster()
+    simulated.cut(*cut)
+    relayed = await simulated.cluster()
+    if 0 in cut:
+        relayed = replace(relayed, problems=(Problem("router", "path to n3: no answer"),))
     simulated.isolate(2)
-    faulty = await simulated.cluster()
-
-    begun = [(event.kind, event.part, event.text) for event in events(healthy, faulty, 1)]
-    ended = [(event.kind, event.part, event.text) for event in events(faulty, healthy, 2)]
-
-    assert begun[0] == ("fault", "n3", "the node is unreachable")
-    assert ended[0] == ("repair", "n3", "the node is reachable again")
+    return healthy, relayed, await simulated.cluster()
 
 
-async def test_faults_of_a_node_are_not_solved_when_it_becomes_unreachable() -> None:
-    simulated = SimulatedCluster(4)
-    simulated.cut(0, 2)
-    before = await simulated.cluster()
-    simulated.isolate(2)
-    after = await simulated.cluster()
+async def test_fault_and_its_end_are_events() -> None:
+    healthy, _, faulty = await states()
 
-    found = [(event.kind, event.part, event.text) for event in events(before, after, 1)]
+    assert [each for each in events(healthy, faulty, healthy) if each[0] != "change"] == [
+        ("fault", "n3", "the node is unreachable"),
+        ("repair", "n3", "the node is reachable again"),
+    ]
 
-    assert found == [("fault", "n3", "the node is unreachable")]
+
+@pytest.mark.parametrize("cut", [(0, 2), (1, 2)])
+async def test_path_is_solved_only_when_it_works_again(cut: tuple[int, int]) -> None:
+    healthy, relayed, isolated = await states(cut=cut)
+
+    assert events(relayed, isolated) == [("fault", "n3", "the node is unreachable")]
+    assert f"solved: {relayed.problems[0].text}" in repairs(relayed, isolated, healthy)
+
+
+async def test_path_is_not_solved_while_the_router_tries_it_anew() -> None:
+    healthy, relayed, _ = await states()
+    paths = tuple(replace(path, state="pending") for path in healthy.paths)
+
+    assert repairs(relayed, replace(healthy, paths=paths), relayed) == []
+
+
+async def test_path_between_others_is_not_solved_when_its_far_end_is_lost() -> None:
+    healthy, _, _ = await states()
+    n1, n2, n3 = healthy.nodes
+    before = replace(healthy, limits=(Limit(n2.peer, n3.peer, 0),), problems=(Problem("n3", "x"),))
+
+    assert repairs(before, replace(healthy, nodes=(n1, replace(n2, is_reachable=False), n3))) == []
+
+
+async def test_removed_node_is_not_reachable_again() -> None:
+    healthy, _, isolated = await states()
+    smaller = replace(healthy, nodes=healthy.nodes[:2])
+
+    assert events(isolated, smaller) == [("change", "n3", "the node was removed from the mesh")]
+
+
+@pytest.mark.parametrize(
+    ("part", "silent"), [("ipam", ()), ("ipam", ("ipam",)), ("agent", ("gossip", "ipam"))]
+)
+async def test_problem_is_not_solved_when_another_hides_it(
+    part: str, silent: tuple[str, ...]
+) -> None:
+    healthy, _, _ = await states()
+    before = replace(healthy, problems=(Problem("ipam", "2 pods wait"),))
+
+    assert repairs(before, replace(healthy, problems=(Problem(part, "3"),), silent=silent)) == []
 
 
 async def test_way_through_a_relay_and_back_are_events() -> None:
-    simulated = SimulatedCluster(3)
-    healthy = await simulated.cluster()
-    simulated.cut(0, 2)
-    relayed = await simulated.cluster()
+    healthy, relayed, _ = await states()
 
-    begun = [event.text for event in events(healthy, relayed, 1) if event.kind == "change"]
-    ended = [event.text for event in events(relayed, healthy, 2) if event.kind == "change"]
-
-    assert begun == ["packets of pods on n1 now go through n2"]
-    assert ended == ["packets of pods on n1 take the direct path again"]
+    assert [text for kind, _, text in events(healthy, relayed, healthy) if kind == "change"] == [
+        "packets of pods on n1 now go through n2",
+        "packets of pods on n1 take the direct path again",
+    ]
 
 
 async def test_path_that_fails_is_not_a_change_of_its_way() -> None:
-    simulated = SimulatedCluster(3)
-    healthy = await simulated.cluster()
+    healthy, _, _ = await states()
     paths = tuple(replace(path, kind="none", state="failed") for path in healthy.paths)
 
-    assert list(events(healthy, replace(healthy, paths=paths), 1)) == []
+    assert events(healthy, replace(healthy, paths=paths)) == []
 
 
 async def test_only_nodes_that_come_later_are_events() -> None:
-    cluster = await SimulatedCluster(3).cluster()
+    cluster, _, _ = await states()
     smaller = replace(cluster, nodes=cluster.nodes[:2])
 
-    assert list(events(Cluster(), cluster, 1)) == []
-    assert [event.text for event in events(smaller, cluster, 1)] == ["the node joined the mesh"]
+    assert events(Cluster(), cluster) == []
+    assert events(smaller, cluster) == [("change", "n3", "the node joined the mesh")]
 
 
 def test_history_gives_the_state_that_was_valid_at_a_time() -> None:
@@ -114,9 +163,11 @@ async def test_browser_gets_only_newer_parts() -> None:
     first = json.loads(await live.newer(0))
     live.update({"nodes": b"[1]", "paths": b"[2]"})
 
-    assert first == {"revision": 1, "nodes": [1], "paths": []}
-    assert json.loads(await live.newer(1)) == {"revision": 2, "paths": [2]}
-    assert json.loads(await live.newer(2, wait_s=0)) == {"revision": 2}
+    origin = {"run": first["run"], "build": VERSION}
+    assert first == origin | {"revision": 1, "nodes": [1], "paths": []}
+    assert json.loads(await live.newer(1)) == origin | {"revision": 2, "paths": [2]}
+    assert json.loads(await live.newer(2, wait_s=0)) == origin | {"revision": 2}
+    assert json.loads(await Live().newer(2))["run"] != first["run"]
 
 
 async def test_waiting_browser_gets_a_change_at_once() -> None:
@@ -126,7 +177,7 @@ async def test_waiting_browser_gets_a_change_at_once() -> None:
 
     live.update({"nodes": b"[]"})
 
-    assert json.loads(await waiting) == {"revision": 1, "nodes": []}
+    assert json.loads(await waiting)["nodes"] == []
 
 
 def test_connections_are_counted_for_the_asked_minutes() -> None:

@@ -50,8 +50,7 @@ async def test_node_that_does_not_answer_gives_the_same_problems_again(access: A
         first, second = await source.cluster(), await source.cluster()
 
     assert first.problems == second.problems
-    assert {problem.part for problem in first.problems} >= {"gossip", "ipam", "router"}
-    assert first.problems[0].text.startswith("no answer from 127.0.0.2:")
+    assert ["no answer from 127.0.0.2:" in each.text for each in first.problems] == [True]
 
 
 async def test_connection_between_two_nodes_is_counted_once(node: FakeNode, access: Access) -> None:

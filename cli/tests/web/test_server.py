@@ -19,7 +19,7 @@ from weave_cli.web import command
 from weave_cli.web.finding import MOST
 from weave_cli.web.live import WAIT_S
 from weave_cli.web.model import Cluster
-from weave_cli.web.questions import MAX_RUNNING, Questions
+from weave_cli.web.questions import KEPT_S, MAX_RUNNING, Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server, read_files
 from weave_cli.web.testing.simulated import SimulatedCluster
@@ -77,7 +77,7 @@ async def test_page_and_its_files_are_served(server: Server) -> None:
     [
         ("now/x", HTTPStatus.BAD_REQUEST),
         ("at/yesterday", HTTPStatus.BAD_REQUEST),
-        ("policies/http", HTTPStatus.BAD_REQUEST),
+        ("policies/http/0/0", HTTPStatus.BAD_REQUEST),
         ("..%2Fserver.py", HTTPStatus.NOT_FOUND),
         ("../server.py", HTTPStatus.NOT_FOUND),
         ("now/0/1", HTTPStatus.NOT_FOUND),
@@ -101,7 +101,7 @@ async def test_pods_and_reasons_are_answers(server: Server) -> None:
     why = json.loads((await server.page(f"/{KEY}/why/mail%2Fqueue/shop%2Fdb/5432")).body)
 
     assert len(pods) == first["pods"]
-    assert why.startswith("TCP mail/queue -> shop/db port 5432")
+    assert why["why"].startswith(f"TCP {why['source']} -> {why['destination']} port 5432")
 
 
 async def test_search_finds_names_and_addresses(server: Server) -> None:
@@ -148,6 +148,15 @@ async def test_failed_question_leaves_no_error_when_its_browser_is_gone() -> Non
         await asyncio.sleep(0)
 
     assert lost == []
+
+
+@in_virtual_time
+async def test_answer_that_no_browser_fetched_is_not_given_later() -> None:
+    questions = Questions()
+    assert await questions.answer("a", lambda: asyncio.sleep(1, "old"), wait_s=0) is None
+    await asyncio.sleep(2 + KEPT_S)
+
+    assert await questions.answer("a", lambda: asyncio.sleep(1, "new")) == "new"
 
 
 async def test_only_a_few_questions_run_at_once() -> None:

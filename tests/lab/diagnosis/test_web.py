@@ -88,11 +88,15 @@ async def test_page_follows_a_node_that_is_cut_off_and_comes_back(lab: Lab, scen
 
             lab.cut("n2", "n3")
             await browser.until("document.body.innerText.includes('1 unreachable')")
+            await browser.until("document.querySelectorAll('.problem').length === 1")
+            assert await browser.evaluate("document.querySelectorAll('.node.good').length") == 2
+            assert not await browser.evaluate("!!document.querySelector('.news .good')")
             await browser.picture("page-3-cut-off", is_whole=False)
 
             lab.heal("n1", "n3")
             lab.heal("n2", "n3")
             await browser.until(f"{ALL_GOOD} && !document.querySelector('.problem')")
+            await browser.until("document.body.innerText.includes('reachable again')")
             await browser.picture("page-4-healed", is_whole=False)
 
             assert browser.errors == []
@@ -113,7 +117,7 @@ async def test_click_on_a_denied_cell_runs_weave_why(scene: Scene) -> None:
                     form.requestSubmit();
                 }"""
             )
-            denied = "[aria-label='default/web-1 to default/db-1: denied']"
+            denied = "[aria-label='default/web to default/db: denied']"
             await browser.until(f'document.querySelector("{denied}")')
             await browser.evaluate(f'document.querySelector("{denied}").click()')
             await browser.until("document.querySelector('.answer pre')")

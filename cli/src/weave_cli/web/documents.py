@@ -107,4 +107,5 @@ def _pod(pod: npc_documents_pb2.NodePods.Pod) -> Pod:
         name=f"{pod.namespace}/{pod.name}",
         addresses=tuple(map(address_text, pod.addresses)),
         labels=dict(zip(labels, labels, strict=False)),
+        ports=tuple((each.name, each.protocol, each.number) for each in pod.ports),
     )

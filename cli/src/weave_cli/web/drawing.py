@@ -44,6 +44,8 @@ class Port:
     blocked: int
     unanswered: int
     last_s: float
+    # Otherwise the last one was no later, and `last_s` may be of a call with another outcome.
+    is_timed: bool
     # The present policies that decide. Empty: none does.
     reasons: tuple[str, ...]
     # The nodes and addresses that its boxes stand for.
@@ -52,6 +54,8 @@ class Port:
     excuses: list[str]
     # They print the rules that allow the blocked connections.
     commands: list[str]
+    # The present policies allow some of the pods, and deny others.
+    is_partial: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,6 +194,14 @@ def _is_probe(link: Link, facts: Facts) -> bool:
     return link.is_like_probe and (probed is None or link.port in probed)
 
 
+def _is_partial(_: Link) -> bool:
+    return False
+
+
+def _last_blocked(link: Link) -> dt.datetime | None:
+    return None if link.connections or link.unanswered else link.last
+
+
 def _box(end: Party) -> Box:
     if end.kind == POD:
         return Box(POD, end.namespace, end.name)
@@ -212,16 +224,20 @@ def _ports(links: Sequence[Link], *, is_blocked: bool) -> Iterator[Port]:
         ends = (end for link in same for end in (link.source, link.destination) if end.kind != POD)
         denied = (e for e in same if is_blocked and not e.excuse)
         reasons = (text for e in same for text in (is_blocked and e.denials) or e.reasons)
+        times = [_last_blocked(e) if is_blocked else None if e.blocked else e.last for e in same]
+        last = max(time or link.last for time, link in zip(times, same, strict=True))
         yield Port(
             port,
             connections=sum(link.connections for link in same if not is_blocked),
             blocked=sum(link.blocked for link in same if is_blocked),
             unanswered=sum(link.unanswered for link in same if not is_blocked),
-            last_s=max(link.last for link in same).timestamp(),
+            last_s=last.timestamp(),
+            is_timed=last in times,
             reasons=tuple(dict.fromkeys(reasons)),
             ends=words.few(list(dict.fromkeys(e.name or e.address for e in ends if e.address))),
             excuses=_some(link.excuse for link in same if is_blocked),
             commands=_some(
                 words.allow_command(e.source, e.destination, e.protocol, e.port) for e in denied
             ),
+            is_partial=any(map(_is_partial, same)),
         )

@@ -1,30 +1,82 @@
-"""Finds the events between two states of the cluster."""
+"""Finds the events between the states of the cluster."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
-from weave_cli.web.model import Cluster, Event
-from weave_cli.web.problems import UNREACHABLE
+from weave_cli.web.model import Cluster, Event, Problem
+from weave_cli.web.problems import MESH
+
+# The services learn of a change one after the other.
+SETTLE_S = 2.0
+_UNREACHABLE = "the node is unreachable"
 
 
-def events(before: Cluster, after: Cluster, time_s: float) -> Iterator[Event]:
-    """Problems that begin and end, nodes that come and go, and paths of another kind."""
-    old, new = dict.fromkeys(before.problems), dict.fromkeys(after.problems)
-    for problem in new:
-        if problem not in old:
-            yield Event(time_s, "fault", problem.part, problem.text)
-    away = {node.name for node in after.nodes if not node.is_reachable}
-    for problem in old:
-        if problem in new:
-            continue
-        if problem.text == UNREACHABLE:
-            yield Event(time_s, "repair", problem.part, "the node is reachable again")
-        # Other faults of an unreachable node are only out of sight.
-        elif problem.part not in away:
-            yield Event(time_s, "repair", problem.part, f"solved: {problem.text}")
-    yield from _nodes(before, after, time_s)
-    yield from _paths(before, after, time_s)
+class _Gone(NamedTuple):
+    """A problem has left the list. It is solved only if these peers work, from `since_s` on."""
+
+    peers: frozenset[str]
+    since_s: float
+
+
+class Journal:
+    """Tells of problems that begin and end, nodes that come and go, and paths of another kind."""
+
+    def __init__(self) -> None:
+        self._before = Cluster()
+        self._gone: dict[Problem, _Gone] = {}
+
+    def events(self, after: Cluster, time_s: float) -> list[Event]:
+        """Takes the next state."""
+        before, self._before = self._before, after
+        old, new = _problems(before), _problems(after)
+        begun = [each for each in new if each not in old]
+        self._gone |= {e: _Gone(_concerned(e, before), time_s) for e in old if e not in new}
+        # Another problem of the same part may be the old one in new words, or may hide it.
+        parts = {each.part for each in begun if each.text != _UNREACHABLE}
+        known = {node.peer for node in after.nodes}
+        self._gone = {
+            problem: gone
+            for problem, gone in self._gone.items()
+            if problem not in new
+            and gone.peers <= known
+            and (problem.part not in parts or problem.text == _UNREACHABLE)
+        }
+        return [
+            *(Event(time_s, "fault", each.part, each.text) for each in begun),
+            *self._repairs(after, time_s),
+            *_nodes(before, after, time_s),
+            *_paths(before, after, time_s),
+        ]
+
+    def _repairs(self, cluster: Cluster, time_s: float) -> Iterator[Event]:
+        working = {node.peer for node in cluster.nodes if node.is_reachable}
+        working -= {path.peer for path in cluster.paths if path.state in ("pending", "failed")}
+        is_blind = not {"gossip", "router"}.isdisjoint(cluster.silent)
+        for problem, gone in list(self._gone.items()):
+            if is_blind or not gone.peers <= working:
+                self._gone[problem] = gone._replace(since_s=time_s)
+            elif time_s - gone.since_s >= SETTLE_S:
+                del self._gone[problem]
+                is_back = problem.text == _UNREACHABLE
+                text = "the node is reachable again" if is_back else f"solved: {problem.text}"
+                yield Event(time_s, "repair", problem.part, text)
+
+
+def _problems(cluster: Cluster) -> dict[Problem, None]:
+    """Each unreachable node has events of its own."""
+    away = (Problem(node.name, _UNREACHABLE) for node in cluster.nodes if not node.is_reachable)
+    return dict.fromkeys((*away, *(each for each in cluster.problems if each.part != MESH)))
+
+
+def _concerned(problem: Problem, cluster: Cluster) -> frozenset[str]:
+    """The peers whose loss would also take this problem off the list."""
+    if problem.part == "router":
+        return frozenset(path.peer for path in cluster.paths if path.fault)
+    own = {node.peer for node in cluster.nodes if node.name == problem.part}
+    ends = ({limit.source, limit.destination} for limit in cluster.limits)
+    return frozenset(own.union(*(each for each in ends if each & own)))
 
 
 def _nodes(before: Cluster, after: Cluster, time_s: float) -> Iterator[Event]:

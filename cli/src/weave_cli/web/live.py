@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Mapping
 
+from weave_model.version import VERSION
 from weave_runtime.tasks.waits import is_set_within
 
 # Then the browser asks again. The server has a time limit, which a slow connection needs, too.
@@ -17,6 +19,8 @@ class Live:
     def __init__(self) -> None:
         self._parts: dict[str, tuple[int, bytes]] = {}
         self._revision = 0
+        # Revisions count only within one run, and `kubectl weave web` leads a browser to the next.
+        self._origin = f'"run":"{secrets.token_hex(8)}","build":"{VERSION}"'.encode()
         self._changed = asyncio.Event()
 
     def update(self, parts: Mapping[str, bytes]) -> None:
@@ -35,7 +39,7 @@ class Live:
 
     async def newer(self, revision: int, wait_s: float = WAIT_S) -> bytes:
         """What has changed since this revision. Waits a while if nothing has."""
-        if revision >= self._revision:
+        if revision == self._revision:
             await is_set_within(self._changed, wait_s)
         return self._json(revision)
 
@@ -44,7 +48,7 @@ class Live:
         return self._json(0)
 
     def _json(self, revision: int) -> bytes:
-        parts = [b'"revision":%d' % self._revision]
+        parts = [b'"revision":%d' % self._revision, self._origin]
         parts += [
             b'"%s":%s' % (name.encode(), part)
             for name, (changed, part) in self._parts.items()

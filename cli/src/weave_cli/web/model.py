@@ -16,6 +16,8 @@ class Pod:
     name: str
     addresses: tuple[str, ...]
     labels: Mapping[str, str] = field(default_factory=dict)
+    # The name, the protocol and the number of each port that has a name.
+    ports: tuple[tuple[str, str, int], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,7 @@ class Ring:
 class Problem:
     """A current fault."""
 
-    # A service of this node ("router"), or a node ("n2").
+    # A service of this node ("router"), a node ("n2"), or "mesh".
     part: str
     text: str
 
@@ -84,6 +86,8 @@ class Cluster:
     problems: tuple[Problem, ...] = ()
     # One sentence for each entry of the option egress.
     egress: tuple[str, ...] = ()
+    # The services of this node without an answer. What they have told is old.
+    silent: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,8 @@ from weave_model.attachment import NODE_CONTAINER_ID
 _TIMEOUT_S = 1.0
 _SHORT_ID = 12
 _NODES_AT_ONCE = 16
+# npc answers in about a millisecond, but a remote client may ask only ten times a second.
+_MOST_VERDICTS, _MOST_REMOTE_VERDICTS = 5000, 600
 _ONE_NODE = "this page asks only its own node. That of `kubectl weave web` asks all"
 _LOST = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
 
@@ -60,6 +62,11 @@ class NodeSource:
         """Whether `flows` has the connections of all nodes."""
         return self._access.is_remote
 
+    @property
+    def most_verdicts(self) -> int:
+        """How many calls of `verdict` one question of the page may make."""
+        return _MOST_REMOTE_VERDICTS if self._access.is_remote else _MOST_VERDICTS
+
     async def cluster(self) -> Cluster:
         """The current state. The reasons of missing answers are problems in it."""
         services = [name for name in _ASK if name != "npc" or self._has_npc]
@@ -74,7 +81,7 @@ class NodeSource:
 
     def flows(self) -> AsyncIterator[Flows]:
         """New and blocked connections. Raises Failure and ServiceError."""
-        if "cni" in self._answers and not self._has_npc:
+        if self._lacks_npc:
             raise Failure(NO_NPC)
         if self.has_all_flows:
             return cluster_flows(self._access, lambda: self._hosts().values())
@@ -98,7 +105,7 @@ class NodeSource:
                 async with turns, access.fast() as node:
                     found.append(await node.record(last, namespace, explain=True))
             except ServiceError as error:
-                missing[name] = str(error) if self._has_npc else NO_NPC
+                missing[name] = NO_NPC if self._lacks_npc else str(error)
 
         peers = self._answers["gossip"].peers if "gossip" in self._answers else ()
         names = {self._own_name: "this node"} | {e.name: e.nickname or e.name for e in peers}
@@ -108,7 +115,8 @@ class NodeSource:
     def pods(self, peer: str = "") -> Iterator[Pod]:
         """The pods of one node, or of all. Without npc, only those of this node are known."""
         # One node after the other, because all pods of a large cluster take some ten megabytes.
-        for each in [peer] if peer else [self._own_name, *self._documents.documents().pods]:
+        everyone = dict.fromkeys((self._own_name, *self._documents.documents().pods))
+        for each in [peer] if peer else everyone:
             published = self._documents.pods(each)
             yield from published
             if each == self._own_name and not published:
@@ -122,7 +130,7 @@ class NodeSource:
 
     async def why(self, source: str, destination: str, port: int) -> str:
         """What `weave why` prints about a TCP connection."""
-        access = self._near(source)
+        access = self._near(source) or self._near(destination) or self._access
 
         def ask() -> str:
             with access.node() as node:
@@ -139,6 +147,10 @@ class NodeSource:
         return "cni" in self._answers and self._answers["cni"].enforces_policy
 
     @property
+    def _lacks_npc(self) -> bool:
+        return "cni" in self._answers and not self._has_npc
+
+    @property
     def _own_name(self) -> str:
         return self._answers["gossip"].name if "gossip" in self._answers else ""
 
@@ -150,13 +162,13 @@ class NodeSource:
             if peer.reachable and peer.underlay_addresses
         }
 
-    def _near(self, pod: str) -> Access:
-        """`weave why` needs the node of one end."""
+    def _near(self, pod: str) -> Access | None:
+        """The node of a pod's name or address. A remote client cannot pass a question on."""
         if self._access.is_remote:
             for peer, host in self._hosts().items():
-                if any(each.name == pod for each in self._documents.pods(peer)):
+                if any(pod in (each.name, *each.addresses) for each in self._documents.pods(peer)):
                     return self._access.to(host)
-        return self._access
+        return None
 
     def _own(self) -> list[Allocation]:
         return [each for each in self._allocations if each.container_id != NODE_CONTAINER_ID]

@@ -10,12 +10,16 @@ from weave_cli.diagnosis.problem_list import problem_list
 from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Cluster, Limit, Problem
 
-UNREACHABLE = "the node is unreachable"
+# The part of the problem that names all unreachable nodes. This node is not to blame for it.
+MESH = "mesh"
+_UNREACHABLE = "peers-unreachable"
+# Every node has these.
+_SERVICES = {"gossip", "ipam", "router", "cni"}
 # A peer can write thousands of documents, and a cluster can have as many faulty policies.
 _MAX_EACH = 20
 _MAX_LETTERS = 500
 # Other documents tell these. If one node failed, all others would publish that to each other.
-_KNOWN_TO_ALL = ("peers-unreachable", "path")
+_KNOWN_TO_ALL = (_UNREACHABLE, "path")
 TOPIC = "problems-1"
 
 
@@ -32,9 +36,21 @@ def problems(
     answers: Answers, cluster: Cluster, published: Mapping[str, Published]
 ) -> Iterator[Problem]:
     """Those of this node first, then those of the others."""
-    for own in problem_list(answers):
-        yield Problem(own.service, f"{own.cause}. {own.remedy}")
-    yield from _others(cluster)
+    if answers.problems.keys() >= _SERVICES and not answers.left:
+        cause = answers.problems["gossip"].removeprefix("gossip: ")
+        yield Problem("agent", f"no service answers: {cause}. See whether the agent runs")
+        return
+    listed = problem_list(answers)
+    is_alone = any(each.kind == "mesh-silent" for each in listed)
+    for own in listed:
+        if own.kind != _UNREACHABLE:
+            yield Problem(own.service, f"{own.cause}. {own.remedy}")
+        elif not is_alone:
+            yield Problem(MESH, f"{own.cause}. {own.remedy}")
+    # Without gossip, nothing is known about other nodes.
+    if "gossip" in answers.problems:
+        return
+    yield from _paths(cluster)
     gossip = answers.gossip
     # Services that are started by hand publish none.
     if gossip is None or not published:
@@ -59,11 +75,8 @@ def to_publish(answers: Answers) -> tuple[Problem, ...]:
     )
 
 
-def _others(cluster: Cluster) -> Iterator[Problem]:
-    """What stands for the lists of unreachable nodes, and for the entries that none publishes."""
-    for node in cluster.nodes:
-        if not node.is_reachable:
-            yield Problem(node.name, UNREACHABLE)
+def _paths(cluster: Cluster) -> Iterator[Problem]:
+    """Stands for the entries about paths, which no node publishes."""
     # The list of this node has the reasons for its own paths.
     own = next((node.peer for node in cluster.nodes if node.is_self), "")
     known = {frozenset((own, path.peer)) for path in cluster.paths if path.fault}

@@ -9,6 +9,8 @@ from weave_cli.web.live import WAIT_S
 
 # Some run in a thread, and may connect to a pod.
 MAX_RUNNING = 4
+# A browser that still wants an answer has come back by then. For a later one it would be stale.
+KEPT_S = 10.0
 
 
 class Questions:
@@ -36,14 +38,23 @@ class Questions:
                 )
                 return None
             self._running[question] = begun = asyncio.create_task(ask())
-            # The browser may never come back for the error, and asyncio would log that as a defect.
-            begun.add_done_callback(lambda done: done.cancelled() or done.exception())
+            begun.add_done_callback(lambda done: self._expire(question, done))
         work = self._running[question]
         await asyncio.wait({work}, timeout=wait_s)
         if not work.done():
             return None
         self._running.pop(question, None)
         return work.result()
+
+    def _expire(self, question: Hashable, done: asyncio.Task[object]) -> None:
+        def forget() -> None:
+            if self._running.get(question) is done:
+                del self._running[question]
+
+        # The browser may never come back for the error, and asyncio would log that as a defect.
+        if not done.cancelled():
+            done.exception()
+        done.get_loop().call_later(KEPT_S, forget)
 
     def _forget_abandoned(self) -> None:
         """Removes answers for which no browser came back."""

@@ -39,6 +39,7 @@ def read(answers: Answers, documents: Documents) -> Cluster:
         limits=tuple(_limits(documents.paths, nodes)),
         rings=tuple(map(_ring, answers.ipam.families)) if answers.ipam else (),
         egress=tuple(map(_egress_text, egress.entries(answers))),
+        silent=tuple(answers.problems),
     )
     return replace(cluster, problems=tuple(problems(answers, cluster, documents.problems)))
 

@@ -12,7 +12,7 @@ import msgspec
 
 from weave_cli.console.failure import Failure
 from weave_cli.diagnosis.states import path_state
-from weave_cli.web.events import events
+from weave_cli.web.events import Journal
 from weave_cli.web.history import History
 from weave_cli.web.live import Live
 from weave_cli.web.model import Cluster, Event
@@ -33,6 +33,10 @@ class Recorder:
         self._source = source
         self._clock = clock
         self._last = Cluster()
+        self._journal = Journal()
+        # The time of the last answer of each service that is silent now.
+        self._silent_since: dict[str, float] = {}
+        self._recorded_s: float | None = None
         self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
         self._flows_fault = ""
         self.live = Live()
@@ -57,8 +61,10 @@ class Recorder:
     def record(self, cluster: Cluster) -> None:
         """Takes over a new state."""
         now = self._clock()
-        found = list(events(self._last, cluster, now))
-        self._last = cluster
+        found = self._journal.events(cluster, now)
+        answered_s = self._recorded_s or now
+        self._silent_since = {e: self._silent_since.get(e, answered_s) for e in cluster.silent}
+        self._last, self._recorded_s = cluster, now
         self._events.extend(found)
         parts = {
             each.name: msgspec.json.encode(getattr(cluster, each.name))
@@ -71,6 +77,7 @@ class Recorder:
         parts["flows_fault"] = msgspec.json.encode(self._flows_fault)
         # The clock of the browser may differ.
         parts["time_s"] = msgspec.json.encode(int(now))
+        parts["known_s"] = msgspec.json.encode(int(min(self._silent_since.values(), default=now)))
         parts["kept_since_s"] = msgspec.json.encode(int(self.history.since_s or now))
         self.live.update(parts)
         if found or self.history.is_due(now):

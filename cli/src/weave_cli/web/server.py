@@ -18,7 +18,7 @@ from weave_cli.web.questions import Questions
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.source import Source
 from weave_cli.web.workload_map import workload_map
-from weave_cli.web.workloads import matrix
+from weave_cli.web.workloads import examine, matrix
 from weave_model.errors import Invalid
 from weave_runtime.network.http import NOT_FOUND, Page, PageServer
 
@@ -81,15 +81,17 @@ class Server(PageServer):
                 return _json(find(text, self._recorder.cluster.nodes, self._source))
             case ["pods", peer]:
                 return _json(tuple(self._source.pods(peer)))
-            case ["policies", port, *namespaces]:
-                ask = partial(matrix, self._source, _number(port), namespaces)
+            case ["policies", port, row_page, column_page, *namespaces]:
+                pages = _number(row_page), _number(column_page)
+                ask = partial(matrix, self._source, _number(port), namespaces, *pages)
                 return _json(await self._questions.answer(tuple(question), ask))
             case ["workloads", minutes, namespace]:
                 nodes = self._recorder.cluster.nodes
                 ask_map = partial(workload_map, self._source, nodes, _number(minutes), namespace)
                 return _json(await self._questions.answer(tuple(question), ask_map))
             case ["why", source, destination, port]:
-                ask_why = partial(self._source.why, source, destination, _number(port))
+                names = {node.name for node in self._recorder.cluster.nodes}
+                ask_why = partial(examine, self._source, source, destination, _number(port), names)
                 return _json(await self._questions.answer(tuple(question), ask_why))
             case _:
                 return NOT_FOUND

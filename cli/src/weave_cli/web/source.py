@@ -17,6 +17,10 @@ class Source(Protocol):
     def has_all_flows(self) -> bool:
         """Whether `flows` has the connections of all nodes, or of one."""
 
+    @property
+    def most_verdicts(self) -> int:
+        """How many calls of `verdict` one question of the page may make."""
+
     async def cluster(self) -> Cluster:
         """The current state. Faults of the services are problems in it, so this never fails."""
 

@@ -1,104 +1,108 @@
-"""Finds pods for which the same policies apply, and asks which of them may talk to each other."""
+"""Finds the workloads of a cluster, and says which of them may talk to each other."""
 
 from __future__ import annotations
 
-import asyncio
-import itertools
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import batched, product
 
 from weave_cli.web.model import Pod
 from weave_cli.web.source import Source
-from weave_client import ServiceError
+from weave_cli.web.verdicts import OUTSIDE, Cell, Judge
+from weave_model.workloads import workload_of
 
-OUTSIDE = "outside"
-# More rows and columns fit on no screen, and npc answers a question in about a millisecond.
+# More rows and columns fit on no screen.
 MAX_SIDE = 16
-_TEMPLATE = "pod-template-hash"
-# Kubernetes adds these labels. They differ between the pods or the versions of one workload.
-_IGNORED = (
-    "apps.kubernetes.io/pod-index",
-    "controller-revision-hash",
-    "pod-template-generation",
-    _TEMPLATE,
-    "statefulset.kubernetes.io/pod-name",
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Workload:
-    """Pods of one namespace with equal labels, so policies do not distinguish them."""
-
-    # "shop/web".
-    name: str
-    pods: int
-    # Any of the pods.
-    example: str
-
-
-@dataclass(frozen=True, slots=True)
-class Cell:
-    """What the policies say about one connection. None: npc does not know."""
-
-    is_allowed: bool | None
-    reasons: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Matrix:
     """The allowed connections: one row for each source, one cell for each destination."""
 
-    sources: tuple[Workload, ...]
-    destinations: tuple[Workload, ...]
+    sources: tuple[str, ...]
+    destinations: tuple[str, ...]
     rows: tuple[tuple[Cell, ...], ...]
-    left_out: int
+    # The first and the last workload of each page of rows or columns.
+    pages: tuple[tuple[str, str], ...]
     # Of all pods, also of those that are not shown.
     namespaces: tuple[str, ...]
 
 
-def workloads(pods: Iterable[Pod]) -> list[Workload]:
-    """The workloads, sorted by name."""
-    groups: dict[tuple[str, frozenset[tuple[str, str]]], list[Pod]] = defaultdict(list)
+@dataclass(frozen=True, slots=True)
+class Examination:
+    """What `weave why` prints about two ends. `cell` is there if both are pods or workloads."""
+
+    cell: Cell | None
+    source: str
+    destination: str
+    why: str
+
+
+def workloads(pods: Iterable[Pod]) -> dict[str, list[Pod]]:
+    """The pods of each workload, sorted by the names that the map shows, such as "shop/web"."""
+    found = defaultdict(list)
     for pod in pods:
-        namespace = pod.name.partition("/")[0]
-        labels = frozenset(each for each in pod.labels.items() if each[0] not in _IGNORED)
-        groups[namespace, labels].append(pod)
-    return sorted(map(_workload, groups.values()), key=lambda workload: workload.name)
-
-
-async def matrix(source: Source, port: int, namespaces: Sequence[str]) -> Matrix:
-    """Asks npc for each pair. `namespaces`: those of the pods; none means all."""
-    by_namespace = defaultdict(list)
-    for pod in source.pods():
-        namespace, slash, _ = pod.name.partition("/")
+        namespace, slash, name = pod.name.partition("/")
         if slash:
-            by_namespace[namespace].append(pod)
-    chosen = namespaces or by_namespace
-    found = workloads(pod for each in chosen for pod in by_namespace.get(each, ()))
-    shown = (*found[:MAX_SIDE], Workload(OUTSIDE, 0, OUTSIDE))
-
-    async def cell(one: Workload, other: Workload) -> Cell:
-        if one.example == other.example == OUTSIDE:
-            return Cell(None, ())
-        try:
-            verdict = await source.verdict(one.example, other.example, port)
-        except ServiceError as error:
-            return Cell(None, (str(error),))
-        return Cell(verdict.is_allowed, tuple(each.reason for each in verdict.decisions))
-
-    rows = [tuple(await asyncio.gather(*(cell(one, other) for other in shown))) for one in shown]
-    left_out = max(0, len(found) - MAX_SIDE)
-    return Matrix(shown, shown, tuple(rows), left_out, tuple(sorted(by_namespace)))
+            found[str(workload_of(namespace, name, pod.labels))].append(pod)
+    return dict(sorted(found.items()))
 
 
-def _workload(pods: Sequence[Pod]) -> Workload:
-    """The pods web-5d8f-x2x9p and web-5d8f-k8s7q make the workload web."""
-    names = [pod.name for pod in pods]
-    parts = zip(*(name.split("-") for name in names), strict=False)
-    common = "-".join(each[0] for each in itertools.takewhile(lambda p: len(set(p)) == 1, parts))
-    # With one template, or only one pod, its hash is common to all names.
-    # The source names pods of this node first, and `weave why` needs one of them.
-    example = pods[0]
-    stem, found, _ = example.name.rpartition(f"-{example.labels.get(_TEMPLATE)}-")
-    return Workload(stem if found else common or example.name, len(pods), example.name)
+async def matrix(
+    source: Source, port: int, namespaces: Sequence[str], row_page: int = 0, column_page: int = 0
+) -> Matrix:
+    """Judges one page of sources against one of destinations. No `namespaces` means all."""
+    pods = workloads(source.pods())
+    known = {name: name.partition("/")[0] for name in pods}
+    pages = list(
+        batched(
+            (e for e in pods if not namespaces or known[e] in namespaces), MAX_SIDE, strict=False
+        )
+    )
+    sources, destinations = (
+        (*(pages[min(page, len(pages) - 1)] if pages else ()), OUTSIDE.name)
+        for page in (row_page, column_page)
+    )
+    pods[OUTSIDE.name] = [OUTSIDE]
+    judge, cells = Judge(source, port), {}
+    # Small workloads leave the rest of their questions to the large ones.
+    pairs = sorted(product(sources, destinations), key=lambda e: len(pods[e[0]]) * len(pods[e[1]]))
+    for done, (one, other) in enumerate(pairs):
+        share = (source.most_verdicts - judge.asked) // (len(pairs) - done)
+        cells[one, other] = await judge.cell(pods[one], pods[other], share)
+    return Matrix(
+        sources,
+        destinations,
+        rows=tuple(tuple(cells[one, other] for other in destinations) for one in sources),
+        pages=tuple((page[0], page[-1]) for page in pages),
+        namespaces=tuple(sorted(set(known.values()))),
+    )
+
+
+async def examine(
+    source: Source, one: str, other: str, port: int, nodes: Collection[str] = ()
+) -> Examination:
+    """Takes workloads beside the words of `weave why`, and prefers a pair of pods that is denied.
+
+    A workload needs no namespace if no other one, and none of the `nodes`, has its name.
+    """
+    known = workloads(source.pods())
+
+    def pods_of(word: str) -> list[Pod]:
+        if word == OUTSIDE.name:
+            return [OUTSIDE]
+        named = [pods for name, pods in known.items() if word in (name, name.partition("/")[2])]
+        if len(named) == 1 and word not in nodes:
+            return named[0]
+        return [pod for pods in known.values() for pod in pods if pod.name == word]
+
+    ones, others = pods_of(one), pods_of(other)
+    cell = None
+    if ones and others:
+        cell = await Judge(source, port).cell(ones, others, source.most_verdicts)
+    if cell and cell.examples:
+        one, other = cell.examples[0].source, cell.examples[0].destination
+    else:
+        one, other = ones[0].name if ones else one, others[-1].name if others else other
+    return Examination(cell, one, other, await source.why(one, other, port))

@@ -19,10 +19,15 @@ const view = () => picture().viewBox.baseVal;
 const fitting = ({ width, height }, room = picture().getBoundingClientRect()) => Math.min(LARGEST_FIT, room.width / width, room.height / height);
 const look = (x, y, width, height) => picture().setAttribute("viewBox", `${x} ${y} ${width} ${height}`);
 
-// Shows a new map. If all of it would be too small to read, it shows `part`.
-export function begin({ width, height }, part) {
+// Shows a new map. If all of it would be too small to read, it shows `part`, or what is around `middle`.
+export function begin({ width, height }, part, middle) {
   whole = { x: width / 2, y: height / 2, width, height };
-  fit(part && fitting(whole) < READABLE ? { ...part, width: part.width + 40, height: part.height + 60 } : whole);
+  if (fitting(whole) >= READABLE || !(part || middle)) return fit();
+  if (part) return fit({ ...part, width: part.width + 40, height: part.height + 60 });
+  const room = picture().getBoundingClientRect();
+  const [wide, high] = [room.width / READABLE, room.height / READABLE];
+  const inside = (at, size, all) => (size > all ? all / 2 : Math.min(Math.max(at, size / 2), all - size / 2));
+  fit({ x: inside(middle.x, wide, width), y: inside(middle.y, high, height), width: wide, height: high });
 }
 
 export function fit(area = whole) {

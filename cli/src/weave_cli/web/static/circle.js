@@ -1,6 +1,7 @@
 // A few nodes, and the links between them.
 
 import { html, svg } from "./lit-html.js";
+import { isOld } from "./condition.js";
 import { shortNames } from "./names.js";
 import { nameOf } from "./words.js";
 
@@ -8,7 +9,7 @@ import { nameOf } from "./words.js";
 const MOST_WITH_TEXTS = 6;
 const MOST_LETTERS = 18;
 const RADIUS = 22;
-const SIGNS = { good: "", fair: "▲", bad: "✕" };
+const SIGNS = { good: "", fair: "▲", bad: "✕", unknown: "?" };
 
 export function circle(state, items, list, isNarrow) {
   const places = layout(items.length, isNarrow);
@@ -35,11 +36,11 @@ export function circle(state, items, list, isNarrow) {
 function lines(state, points, selected, isNarrow) {
   const places = new Map(state.nodes.map((node, index) => [node.peer, points[index]]));
   const own = places.get(state.nodes.find((node) => node.is_self)?.peer);
-  const hasTexts = !isNarrow && state.nodes.length <= MOST_WITH_TEXTS;
+  const hasTexts = !isNarrow && !isOld(state, "router") && state.nodes.length <= MOST_WITH_TEXTS;
   // The router also plans a path to an unreachable node.
   const texts = hasTexts ? state.paths.filter((path) => path.state !== "pending") : [];
   return [
-    state.links.map((link) => line(points[link[0]], points[link[1]], link.includes(selected) ? "link near" : "link")),
+    isOld(state, "gossip") ? [] : state.links.map((link) => line(points[link[0]], points[link[1]], link.includes(selected) ? "link near" : "link")),
     limits(state).map((limit) => disturbed(state, limit, places)),
     texts.map((path) => own && places.has(path.peer) && pathText(state, path, own, places.get(path.peer))),
   ];

@@ -1,13 +1,18 @@
 // The condition of a node as this node sees it: `word` for people, `kind` for colours.
 
+// What the last answer of this service has said may be wrong by now.
+export const isOld = (state, service) => state.isLost || state.silent.includes(service);
+
 export function conditions(state) {
   const paths = new Map(state.paths.map((path) => [path.peer, path]));
   const narrow = new Set(state.limits.flatMap((limit) => [limit.source, limit.destination]));
   const names = new Set(state.nodes.map((node) => node.name));
   const own = state.nodes.find((node) => node.is_self)?.name;
   // Any other part is a service of this node.
-  const troubled = new Set(state.problems.map(({ part }) => (names.has(part) ? part : own)));
+  const troubled = new Set(state.problems.filter(({ part }) => part !== "mesh").map(({ part }) => (names.has(part) ? part : own)));
   return new Map(state.nodes.map((node) => {
+    const isUnknown = node.is_self ? state.isLost : isOld(state, "gossip") || (node.is_reachable && isOld(state, "router"));
+    if (isUnknown) return [node.peer, { kind: "unknown", word: "unknown, because the data is stale" }];
     const found = condition(node, paths.get(node.peer), narrow);
     const isTroubled = found.kind === "good" && troubled.has(node.name);
     return [node.peer, isTroubled ? { kind: "fair", word: `${found.word}, with a problem` } : found];

@@ -2,7 +2,7 @@
 
 import { html, nothing } from "./lit-html.js";
 import { minutes } from "./minutes.js";
-import { count, counted } from "./words.js";
+import { clock, count, counted } from "./words.js";
 
 const MOST_ROWS = 100;
 // A larger table has hardly any number in its cells.
@@ -32,15 +32,15 @@ export function flows(view, { filter: change, travel }) {
       </fieldset>
     </form>
     ${fault ? html`<p class="empty">Connections are not recorded: ${fault}</p>` : nothing}
-    ${shown.length ? [html`<div class="beside">${between(shown)} ${minutes(view.minutes, view.live, travel)}</div>`, list(shown)] : fault ? nothing : none(rows, filter, change)}`;
+    ${shown.length ? [html`<div class="beside">${between(shown)} ${minutes(view.minutes, view.live, travel)}</div>`, list(shown)] : fault ? nothing : none(rows, filter, change, view.live)}`;
 }
 
-const none = (rows, filter, change) =>
+const none = (rows, filter, change, { time_s: now, kept_since_s: since }) =>
   rows.length
     ? html`
         <p class="empty">None of ${counted(rows.length, "kind")} of connections fits the filter.
           <button @click=${() => change({ blocked: false, text: "", namespaces: new Set() })}>Show all</button></p>`
-    : html`<p class="empty">No pod has opened a connection in the last ${filter.minutes} minutes. A new one appears here within seconds.</p>`;
+    : html`<p class="empty">No pod has opened a connection ${now - since < filter.minutes * 60 ? `since ${clock(since)}` : `in the last ${filter.minutes} minutes`}. A new one appears here within seconds.</p>`;
 
 function fits(kind, { blocked, text, namespaces }) {
   if (blocked && !kind.is_blocked) return false;

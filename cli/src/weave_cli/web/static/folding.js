@@ -50,7 +50,7 @@ function label({ from, to, calls, outcome }) {
   const all = calls.flatMap(({ ports }) => ports);
   const byPort = grouped(all, ({ port }) => port);
   const line = (name, ports) =>
-    `${from === to ? "↻ " : ""}${MARKS[outcome]}${name} (${short.format(ports.reduce((sum, port) => sum + (port.connections || port.blocked || port.unanswered), 0))})`;
+    `${from === to ? "↻ " : ""}${MARKS[outcome]}${name} (${short.format(ports.reduce((sum, port) => sum + (port.connections || port.blocked || port.unanswered), 0))})${ports.some((port) => port.is_partial) ? " some" : ""}`;
   if (calls.some((call) => call.more_ports)) return [line(`over ${byPort.size} ports`, all)];
   return byPort.size > PORTS_IN_LABEL ? [line(`${byPort.size} ports`, all)] : [...byPort].map(([name, ports]) => line(name, ports));
 }

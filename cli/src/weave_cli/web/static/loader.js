@@ -15,7 +15,13 @@ async function download() {
   }
 }
 
-const files = await download();
+// The server answers these while the modules load. A reload may have chosen another map.
+const first = ["now/0", ...(performance.getEntriesByType("navigation")[0]?.type === "navigate" ? ["workloads/60/"] : [])];
+const downloading = download();
+const request = (path) => fetch(path, { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS) }).catch(() => null);
+globalThis.begun = new Map(first.map((path) => [path, request(path)]));
+
+const files = await downloading;
 const addresses = {};
 
 function addressOf(name) {
@@ -27,4 +33,6 @@ function addressOf(name) {
 const style = new CSSStyleSheet();
 style.replaceSync(files["style.css"]);
 document.adoptedStyleSheets = [style];
-await import(addressOf("main.js"));
+addressOf("main.js");
+// All at once, because the browser would find them level by level.
+await Promise.all(Object.values(addresses).map((address) => import(address)));

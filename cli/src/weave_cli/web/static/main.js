@@ -3,14 +3,17 @@
 import { render } from "./lit-html.js";
 import { MINUTES } from "./flows.js";
 import { page } from "./page.js";
-import { Lost, Refused, ask } from "./server.js";
+import { Lost, Refused, ask, askWithin } from "./server.js";
 
 const RETRY_MS = 1000;
 const FLOWS_MS = 2000;
+const TICK_MS = 500;
+// A port-forward that hangs must not keep the page from the next one.
+const STATE_PATIENCE_MS = 15000;
+// npc has other work, so it gets a rest of at least twice the time that a matrix took.
+const MATRIX_MS = 2000;
 
-// Of a question about policies.
-const NO_ANSWER = { matrix: null, chosen: null, why: "", fault: "", isAsking: false };
-const NO_QUESTION = { port: 80, namespaces: [], known: [] };
+const NO_QUESTION = { words: null, answer: null, fault: "" };
 // Also in style.css.
 const narrow = matchMedia("(max-width: 40rem)");
 
@@ -20,6 +23,8 @@ const view = {
   // The state at the chosen time. null: the current one.
   past: null,
   pastTime: null,
+  // When the last new state came, by the clock of this browser.
+  heard: 0,
   lost: "",
   selected: "",
   pods: [],
@@ -27,9 +32,10 @@ const view = {
   minutes: [],
   finding: { text: "", found: null },
   filter: { minutes: MINUTES[0], blocked: false, text: "", namespaces: new Set() },
-  policies: { ...NO_ANSWER, ...NO_QUESTION },
-  talks: { minutes: 60, namespace: "", hasRoutine: false, drawing: null, open: new Map(), focus: "", chosen: "", touched: "", fault: "", isAsking: false },
-  question: { words: null, why: "" },
+  policies: { port: 80, namespaces: [], pages: [0, 0], known: [], matrix: null, read: 0, fault: "", isAsking: false },
+  chosen: NO_QUESTION,
+  talks: { minutes: 60, namespace: "", hasRoutine: false, drawing: null, open: new Map(), focus: "", chosen: "", touched: "", fault: "", isAsking: false, read: 0, ...remembered() },
+  question: NO_QUESTION,
   isNarrow: narrow.matches,
 };
 
@@ -48,9 +54,10 @@ const actions = {
     view.pastTime = time;
     if (time === null) view.past = null;
     draw();
-    const state = time === null ? null : await ask("at", time);
+    const state = time === null ? null : await ask("at", time).catch(() => null);
     // The slider may have moved on.
-    if (view.pastTime === time) view.past = state;
+    if (view.pastTime === time) Object.assign(view, { past: state, pastTime: state && time });
+    draw();
     await readFlows();
   },
   async filter(changes) {
@@ -58,33 +65,35 @@ const actions = {
     draw();
     if ("minutes" in changes) await readFlows();
   },
-  async compare(port, namespaces) {
-    const asked = { ...view.policies, ...NO_ANSWER, port, namespaces, isAsking: true };
-    view.policies = asked;
+  // Goes on until the next question, because a policy can change at any time.
+  async compare(changes) {
+    const asked = { ...view.policies, ...changes, matrix: null, fault: "", isAsking: true };
+    const isWanted = () => view.policies === asked;
+    Object.assign(view, { policies: asked, chosen: NO_QUESTION });
     draw();
-    try {
-      asked.matrix = await answerTo(() => view.policies === asked, "policies", port, ...namespaces);
-      asked.known = asked.matrix?.namespaces ?? asked.known;
-    } finally {
-      asked.isAsking = false;
+    while (isWanted()) {
+      const begun = Date.now();
+      if (asked.isAsking || !document.hidden) {
+        const { answer, fault } = await outcomeOf(isWanted, "policies", asked.port, ...asked.pages, ...asked.namespaces);
+        Object.assign(asked, { matrix: answer, known: answer?.namespaces ?? asked.known, read: begun, fault, isAsking: false });
+        draw();
+      }
+      await pause(Math.max(MATRIX_MS, 2 * (Date.now() - begun)));
     }
-    draw();
   },
-  async choose(chosen) {
-    const asked = { ...view.policies, chosen, why: "", fault: "" };
-    view.policies = asked;
-    draw();
-    document.querySelector(".answer").scrollIntoView({ block: "nearest" });
-    asked.why = await answerTo(() => view.policies === asked, "why", chosen.from.example, chosen.to.example, asked.port);
-    draw();
+  async choose(from, to) {
+    const examined = examine("chosen", [from, to, view.policies.port]);
+    document.querySelector("[aria-label=Reason]").scrollIntoView({ block: "nearest" });
+    await examined;
   },
   async survey(changes) {
     const asked = Object.assign(view.talks, changes, { fault: "", isAsking: {} }).isAsking;
     const isWanted = () => view.talks.isAsking === asked;
+    remember();
     draw();
     try {
       const drawing = await answerTo(isWanted, "workloads", view.talks.minutes, view.talks.namespace);
-      if (isWanted()) Object.assign(view.talks, { drawing, focus: "", chosen: "" });
+      if (isWanted()) Object.assign(view.talks, { drawing, read: Date.now(), focus: "", chosen: "" });
     } finally {
       if (isWanted()) view.talks.isAsking = false;
     }
@@ -92,16 +101,43 @@ const actions = {
   },
   point(changes) {
     Object.assign(view.talks, changes);
+    if ("open" in changes || "hasRoutine" in changes) remember();
     draw();
   },
-  async examine(words) {
-    const asked = { words, why: "" };
-    view.question = asked;
-    draw();
-    asked.why = await answerTo(() => view.question === asked, "why", ...words);
+  examine: (words) => examine("question", words),
+  // Closes what was opened last.
+  escape() {
+    if (view.talks.chosen) view.talks.chosen = "";
+    else if (view.chosen.words || view.question.words) Object.assign(view, { chosen: NO_QUESTION, question: NO_QUESTION });
+    else view.talks.focus = "";
     draw();
   },
 };
+
+async function examine(place, words) {
+  const asked = { ...NO_QUESTION, words, read: Date.now() };
+  view[place] = asked;
+  draw();
+  Object.assign(asked, await outcomeOf(() => view[place] === asked, "why", ...words));
+  draw();
+}
+
+// A reload keeps the choices of the map. A browser may refuse its storage.
+function remember() {
+  const { minutes, namespace, hasRoutine, open } = view.talks;
+  try {
+    sessionStorage.setItem("map", JSON.stringify({ minutes, namespace, hasRoutine, open: [...open] }));
+  } catch {}
+}
+
+function remembered() {
+  try {
+    const kept = JSON.parse(sessionStorage.getItem("map"));
+    return { ...kept, open: new Map(kept.open) };
+  } catch {
+    return {};
+  }
+}
 
 // An event handler has no caller that could show its error.
 const safe = Object.fromEntries(
@@ -112,9 +148,7 @@ const safe = Object.fromEntries(
         await action(...values);
       } catch (error) {
         if (!(error instanceof Refused || error instanceof Lost)) throw error;
-        if (name === "compare" || name === "choose") view.policies.fault = error.message;
         if (name === "survey") view.talks.fault = error.message;
-        if (name === "examine") view.question.why = error.message;
         draw();
       }
     },
@@ -149,23 +183,40 @@ async function answerTo(isWanted, ...question) {
   return answer;
 }
 
+async function outcomeOf(isWanted, ...question) {
+  try {
+    return { answer: await answerTo(isWanted, ...question), fault: "" };
+  } catch (error) {
+    return { answer: null, fault: error.message };
+  }
+}
+
 const pause = (milliseconds) => new Promise((done) => setTimeout(done, milliseconds));
 
 async function follow() {
   for (;;) {
     try {
       const before = countOf(view.live, view.selected);
-      const { revision, ...parts } = await ask("now", view.revision);
+      const { revision, ...parts } = await askWithin(STATE_PATIENCE_MS, "now", view.revision);
+      if (view.live && view.live.build !== parts.build) return location.reload();
+      // `kubectl weave web` has led the page to another pod, which counts its revisions anew.
+      const isMoved = view.live?.run !== parts.run;
+      if (isMoved && view.revision) {
+        view.revision = 0;
+        continue;
+      }
       // The command has just begun, and no service has answered yet.
       if (revision === 0) continue;
-      if (!view.live) safe.survey({});
+      if (isMoved) Object.assign(view, { past: null, pastTime: null });
+      if (isMoved && view.talks.fault) safe.survey({});
+      if (isMoved || revision !== view.revision) view.heard = Date.now();
       view.revision = revision;
       view.live = { ...view.live, ...parts };
       view.lost = "";
       view.selected ||= view.live.nodes.find((node) => node.is_self)?.peer ?? "";
-      if (view.selected && countOf(view.live, view.selected) !== before) await readPods();
+      if (view.selected && countOf(view.live, view.selected) !== before) readPods().catch(() => {});
     } catch (error) {
-      view.lost = error instanceof Refused ? "Another run of weave web has another address." : "weave web does not answer.";
+      view.lost = error instanceof Refused ? "another run of weave web has another address" : "";
       await pause(RETRY_MS);
     }
     draw();
@@ -189,5 +240,9 @@ narrow.addEventListener("change", () => {
   view.isNarrow = narrow.matches;
   draw();
 });
+addEventListener("keydown", ({ key }) => key === "Escape" && actions.escape());
+// Ages grow, also while no answer comes.
+setInterval(() => view.live && Date.now() - view.heard > 2 * RETRY_MS && draw(), TICK_MS);
+safe.survey({});
 follow();
 followFlows();

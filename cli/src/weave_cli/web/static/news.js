@@ -4,20 +4,25 @@ import { html, nothing } from "./lit-html.js";
 import { clock, counted } from "./words.js";
 
 const MOST = 50;
+// Further problems are behind a line that counts them.
+const FIRST = 3;
 const SIGNS = { fault: "✕", repair: "✓", change: "•" };
 const WORDS = { fault: "fault", repair: "repaired", change: "change" };
 const KINDS = { fault: "bad", repair: "good", change: "" };
 
 export function problems(state, select) {
+  if (!state.problems.length && state.isLost) return html`<p class="empty">Problems are unknown, because the data is stale.</p>`;
   if (!state.problems.length) return html`<p class="empty"><span class="good" aria-hidden="true">✓</span> This node knows no problem.</p>`;
   const peers = new Map(state.nodes.map((node) => [node.name, node.peer]));
-  const rest = state.problems.length - MOST;
+  const list = (some) => html`
+    <ul class="news">${some.map((each) => html`
+      <li class="problem"><span class="bad" aria-hidden="true">✕</span> ${part(each.part, peers, select)} ${each.text}</li>`)}
+    </ul>`;
+  const rest = state.problems.slice(FIRST);
   return html`
-    <div class="scroll low" tabindex="0" role="region" aria-label="Problems">
-      <ul class="news">${state.problems.slice(0, MOST).map((each) => html`
-        <li class="problem"><span class="bad" aria-hidden="true">✕</span> ${part(each.part, peers, select)} ${each.text}</li>`)}
-      </ul>
-      ${rest > 0 ? html`<p class="empty">There are ${counted(rest, "more problem")}.</p>` : nothing}
+    <div role="region" aria-label="Problems">
+      ${list(state.problems.slice(0, FIRST))}
+      ${rest.length ? html`<details><summary>${counted(rest.length, "more problem")}</summary>${list(rest)}</details>` : nothing}
     </div>`;
 }
 
@@ -40,4 +45,4 @@ export const events = (state, travel) =>
               </li>`,
           )}</ul>
         </div>`
-    : html`<p class="empty">Nothing has changed since ${clock(state.kept_since_s)}, when the record begins.</p>`;
+    : html`<p class="empty">No change was seen since ${clock(state.kept_since_s)}, when the record begins.</p>`;

@@ -1,7 +1,7 @@
 // The selected node and its pods.
 
 import { html, nothing } from "./lit-html.js";
-import { conditions } from "./condition.js";
+import { conditions, isOld } from "./condition.js";
 import { counted, nameOf } from "./words.js";
 
 // `pods` is null for an earlier time.
@@ -14,7 +14,7 @@ export function node(state, selected, pods) {
       <dt>State</dt><dd>${conditions(state).get(selected).word}</dd>
       <dt>Peer</dt><dd><code>${found.peer}</code></dd>
       ${found.address ? html`<dt>Address</dt><dd><code>${found.address}</code></dd>` : nothing}
-      ${path ? way(state, path) : nothing}
+      ${path && !isOld(state, "router") ? way(state, path) : nothing}
     </dl>
     ${found.pods === null ? html`<p class="empty">Its pods are not known. They come from npc, which runs on Kubernetes with network policies enabled.</p>` : podList(found, pods)}`;
 }

@@ -9,25 +9,24 @@ import { node } from "./node.js";
 import { paths } from "./paths.js";
 import { policies } from "./policies.js";
 import { ring } from "./ring.js";
-import { notice, time } from "./time.js";
+import { isLost, notice, time } from "./time.js";
 import { workloads } from "./workloads.js";
 import { counted, nameOf } from "./words.js";
 
 export function page(view, actions) {
-  const state = view.past ?? view.live;
+  const state = view.past ?? { ...view.live, isLost: isLost(view) };
   const { selected } = view;
   const own = ownName(state);
-  const talks = section(view.talks.drawing?.arrows.length ? "full screen" : "full", "Workloads", workloads(view.talks, actions));
+  const talks = section(view.talks.drawing?.arrows.length ? "full screen" : "full", "Workloads", workloads(view.talks, view.pastTime !== null, actions));
   // A cluster that records has them on the first screen.
   const isFirst = view.talks.drawing?.period;
   return html`
     <header>
       <h1>weave-net</h1>
-      ${summary(state, own)}
+      ${summary(state, own, view.past)}
       ${time(view, actions.travel)}
+      ${notice(view, actions.travel)}
     </header>
-    ${view.lost ? html`<p class="lost" role="alert">${view.lost}</p>` : nothing}
-    ${notice(view, actions.travel)}
     <main>
       ${isFirst ? talks : nothing}
       ${section("wide", "Nodes", [map(state, selected, actions.select, view.isNarrow), finding(view.finding, actions)])}
@@ -48,13 +47,14 @@ const gateways = (entries) =>
 
 const ownName = (state) => state.nodes.find((each) => each.is_self)?.name ?? "this node";
 
-function summary(state, own) {
+function summary(state, own, isPast) {
   const pods = state.nodes.reduce((sum, each) => sum + (each.pods ?? 0), 0);
   const away = state.nodes.filter((each) => !each.is_reachable).length;
   const faults = state.problems.length;
+  const none = isPast ? html`<strong>No problem then</strong>` : html`<strong class="good">✓ No problem</strong>`;
   return html`
     <p class="summary">
-      ${faults ? html`<strong class="bad">✕ ${counted(faults, "problem")}</strong>` : html`<strong class="good">✓ No problem</strong>`}
+      ${state.isLost ? html`<strong>? State unknown</strong>` : faults ? html`<strong class="bad">✕ ${counted(faults, "problem")}</strong>` : none}
       · ${counted(state.nodes.length, "node")}${away ? html`, <span class="bad">${away} unreachable</span>` : nothing}
       · ${counted(pods, "pod")} · seen from ${own}
     </p>`;

@@ -1,13 +1,18 @@
 // The paths from this node to all others. Disturbed ones come first.
 
 import { html, nothing } from "./lit-html.js";
-import { nameOf } from "./words.js";
+import { isOld } from "./condition.js";
+import { counted, nameOf } from "./words.js";
+
+const MOST = 30;
 
 export function paths(state, selected, select) {
+  if (isOld(state, "router")) return html`<p class="empty">The paths are unknown, because the data is stale.</p>`;
   // The router also plans a path to an unreachable node.
   const known = state.paths.filter((path) => path.state !== "pending");
   if (!known.length) return html`<p class="empty">This node has no path to another node yet.</p>`;
-  const rows = [...known].sort((one, other) => isDisturbed(other) - isDisturbed(one));
+  const sorted = known.toSorted((one, other) => isDisturbed(other) - isDisturbed(one) || (known.length > MOST && other.loss_percent - one.loss_percent));
+  const rows = sorted.filter((path, at) => at < MOST || isDisturbed(path) || path.peer === selected);
   return html`
     <div class="scroll" tabindex="0" role="region" aria-label="Paths of pod packets">
       <table class="close">
@@ -15,6 +20,7 @@ export function paths(state, selected, select) {
         <tbody>${rows.map((path) => row(state, path, path.peer === selected, select))}</tbody>
       </table>
     </div>
+    ${rows.length < known.length ? html`<p class="legend">${counted(known.length - rows.length, "more path")} without a known fault. Select a node to see its path.</p>` : nothing}
     <p class="legend">ms: round-trip time. Lost: of the latest test packets.</p>`;
 }
 

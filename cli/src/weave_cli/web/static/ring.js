@@ -9,6 +9,8 @@ const OUTER = 100;
 const INNER = 66;
 const FILLED = 61;
 const EDGE = 56;
+// This part of the ring is a hundredth of a pixel.
+const INVISIBLE = 3e-5;
 
 export function ring(state, selected, select) {
   if (!state.rings.length) return html`<p class="empty">The address range is not known yet. ipam reports it.</p>`;
@@ -17,16 +19,22 @@ export function ring(state, selected, select) {
     const owners = ownersOf(each, pods);
     const own = owners.get(selected);
     const colour = (owner) => (owners.size > COLOURS ? `shade-${owners.get(owner).order % 2}` : `colour-${owners.get(owner).order}`);
+    // A large cluster has a thousand arcs, so those of one look are one element.
+    const looks = Map.groupBy(each.arcs, ({ owner }) => `${colour(owner)} ${owner === selected ? "selected" : ""}`);
+    const used = each.arcs.map(({ owner, start, size }) => ({ start, size: size * owners.get(owner).full })).filter(({ size }) => size > INVISIBLE);
+    const name = (event) => {
+      const { owner, size } = arcAt(each, event);
+      event.currentTarget.querySelector("title").textContent = `${nameOf(state, owner)}: ${percent(size)}`;
+    };
     return html`
       <div class="ring">
         <svg viewBox="-104 -104 208 208" role="img" aria-label="Owners of ${each.universe}">
           <circle class="track" r=${(FILLED + EDGE) / 2} stroke-width=${FILLED - EDGE}></circle>
-          ${each.arcs.map((arc) => svg`
-            <path class="${colour(arc.owner)} ${arc.owner === selected ? "selected" : ""}" d=${outline(arc, OUTER, INNER)}
-              @click=${() => select(arc.owner)}>
-              <title>${nameOf(state, arc.owner)}: ${percent(arc.size)}</title>
-            </path>
-            <path class="filled" d=${outline({ start: arc.start, size: arc.size * owners.get(arc.owner).full }, FILLED, EDGE)}></path>`)}
+          <g @click=${(event) => select(arcAt(each, event).owner)} @mousemove=${name}>
+            <title></title>
+            ${[...looks].map(([look, arcs]) => svg`<path class=${look} d=${arcs.map((arc) => outline(arc, OUTER, INNER)).join(" ")}></path>`)}
+          </g>
+          <path class="filled" d=${used.map((arc) => outline(arc, FILLED, EDGE)).join(" ")}></path>
           <text class="share" y="-4">${percent(own?.share ?? 0)}</text>
           <text class="name" y="18">${nameOf(state, selected)}</text>
         </svg>
@@ -36,6 +44,12 @@ export function ring(state, selected, select) {
         </div>
       </div>`;
   });
+}
+
+function arcAt({ arcs }, { clientX, clientY, currentTarget }) {
+  const { x, y } = new DOMPoint(clientX, clientY).matrixTransform(currentTarget.getScreenCTM().inverse());
+  const part = (Math.atan2(x, -y) / (2 * Math.PI) + 1) % 1;
+  return arcs.findLast(({ start }) => start <= part) ?? arcs[0];
 }
 
 const use = (state, selected, own) =>
@@ -75,5 +89,5 @@ function outline({ start, size }, outer, inner) {
   return `M${a} A${outer} ${outer} 0 ${large} 1 ${b} L${c} A${inner} ${inner} 0 ${large} 0 ${d} Z`;
 }
 
-const point = (part, radius) =>
-  [Math.sin(part * 2 * Math.PI), -Math.cos(part * 2 * Math.PI)].map((each) => (each * radius).toFixed(3)).join(" ");
+const rounded = (number) => Math.round(number * 1000) / 1000;
+const point = (part, radius) => `${rounded(Math.sin(part * 2 * Math.PI) * radius)} ${rounded(-Math.cos(part * 2 * Math.PI) * radius)}`;

@@ -7,10 +7,16 @@ const PATIENCE_MS = 60000;
 export class Refused extends Error {}
 export class Lost extends Error {}
 
-export async function ask(...words) {
+export const ask = (...words) => askWithin(PATIENCE_MS, ...words);
+
+export async function askWithin(patience, ...words) {
   for (let attempt = 1; ; attempt++) {
     try {
-      const answer = await fetch(words.map(encodeURIComponent).join("/"), { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS) });
+      const path = words.map(encodeURIComponent).join("/");
+      // loader.js has asked the first questions.
+      const early = globalThis.begun.get(path);
+      globalThis.begun.delete(path);
+      const answer = (await early) ?? (await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(patience) }));
       if (!answer.ok) throw new Refused((await answer.text()).trim());
       return await answer.json();
     } catch (error) {

@@ -1,9 +1,13 @@
 // The slider through the last hour, with a mark for each fault and each repair.
 
 import { html, nothing, svg } from "./lit-html.js";
-import { clock } from "./words.js";
+import { age, clock, secondsSince } from "./words.js";
 
 const WIDTH = 1000;
+// The server has a new state at least every two seconds.
+const LOST_S = 3.5;
+
+export const isLost = (view) => secondsSince(view.heard) > LOST_S;
 
 export function time(view, travel) {
   const { kept_since_s: oldest, time_s: newest, events } = view.live;
@@ -25,14 +29,20 @@ export function time(view, travel) {
     </div>`;
 }
 
-export const notice = (view, travel) =>
-  view.pastTime === null
-    ? nothing
-    : html`
-        <p class="past" role="status">
-          You see the cluster at <strong>${clock(view.pastTime)}</strong>.
-          <button @click=${() => travel(null)}>Back to now</button>
-        </p>`;
+// Says that the data is stale or from the past, and how old it is.
+export function notice(view, travel) {
+  const { silent, time_s: newest, known_s: known } = view.live;
+  const now = newest + secondsSince(view.heard);
+  const cause = isLost(view) ? view.lost || "weave web does not answer" : silent.length ? `no answer from ${silent.join(", ")}` : "";
+  return html`
+    ${cause ? html`
+      <p class="lost"><strong role="alert">▲ Stale data: ${cause}.</strong> The last complete state is ${age(now - known)} old.</p>` : nothing}
+    ${view.pastTime === null ? nothing : html`
+      <p class="past">
+        <span role="status">You see the cluster at <strong>${clock(view.pastTime)}</strong></span>, ${age(now - view.pastTime)} ago.
+        <button @click=${() => travel(null)}>Back to now</button>
+      </p>`}`;
+}
 
 function marks(events, oldest, newest) {
   const shown = events.filter((each) => each.kind !== "change" && each.time_s >= oldest);

@@ -13,4 +13,10 @@ export const percent = (part) => (part > 0 && part < 0.001 ? "<0.1 %" : `${(part
 
 export const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
 
+export const age = (seconds) =>
+  seconds < 120 ? `${Math.max(0, Math.round(seconds))} s` : seconds < 7200 ? `${Math.round(seconds / 60)} min` : `${Math.round(seconds / 3600)} h`;
+
+// Of a time of this browser.
+export const secondsSince = (milliseconds) => (Date.now() - milliseconds) / 1000;
+
 export const nameOf = (state, peer) => state.nodes.find((node) => node.peer === peer)?.name ?? peer;

@@ -4,7 +4,7 @@ import { html, nothing, svg } from "./lit-html.js";
 import { begin, fit, onFocus, onKey, onPointer, onWheel, zoomIn, zoomOut } from "./camera.js";
 import { folded, fullName, groupOf } from "./folding.js";
 import { LINE, placed } from "./layout.js";
-import { count, counted } from "./words.js";
+import { age, count, counted, secondsSince } from "./words.js";
 
 const PERIODS = new Map([[60, "hour"], [1440, "day"], [11520, "8 days"]]);
 const MOST_NAMED = 20;
@@ -15,8 +15,8 @@ const WIDEST = 1600;
 // The page is drawn often, and a layout takes a moment.
 let last = {};
 
-export function workloads(talks, { survey, point }) {
-  const { minutes, namespace, hasRoutine, drawing, focus, fault, isAsking } = talks;
+export function workloads(talks, isPast, { survey, point }) {
+  const { minutes, namespace, hasRoutine, drawing, focus, fault, isAsking, read } = talks;
   const shown = drawing && shownOf(talks);
   return html`
     <form class="choices" aria-label="Map" @submit=${(event) => {
@@ -35,18 +35,19 @@ export function workloads(talks, { survey, point }) {
         </select>
       </label>
       <label><input type="checkbox" .checked=${hasRoutine} @change=${(event) => point({ hasRoutine: event.target.checked })}> with DNS and probes</label>
-      <button>Read again</button>
+      <span><button>Read again</button> ${drawing ? html`<span class="empty">${age(secondsSince(read))} old</span>` : nothing}</span>
       ${shown ? controls(talks, shown, point) : nothing}
     </form>
+    ${isPast ? html`<p class="partial">The map does not follow the slider. It shows the whole period.</p>` : nothing}
     ${fault ? html`<p class="bad">${fault}</p>` : nothing}
     ${drawing?.missing.length ? partial(drawing.missing) : nothing}
-    ${drawing?.off ? html`<pre tabindex="0" class="wrapped">${drawing.off}</pre>` : nothing}
+    ${drawing?.off ? html`<pre tabindex="0">${drawing.off}</pre>` : nothing}
     ${shown ? picture(shown, talks, point) : nothing}
-    ${drawing && !shown && !drawing.off ? html`<p class="empty">No connection between workloads is recorded in this period.</p>` : nothing}
+    ${drawing && !shown && !drawing.off && !drawing.missing.length ? html`<p class="empty">No connection between workloads is recorded in this period.</p>` : nothing}
     <p class="legend">
       ${shown ? html`
         <span>port (connections)</span><span class="bad">✕ blocked</span><span class="fair">○ blocked, but no fault of a policy</span>
-        <span>? no answer</span><span>↻ within the box</span>
+        <span>? no answer</span><span>↻ within the box</span><span>some: only some pods are allowed</span>
         <span>${focus ? "Click an arrow for its rule." : "Click a namespace to open it, a workload to see its arrows alone, and an arrow for its rule."}</span>` : nothing}
       <span role="status">${isAsking ? "The nodes read their records …" : drawing?.period}</span>
     </p>
@@ -78,7 +79,7 @@ function shownOf(talks) {
   const shown = boxes.length ? placed(boxes, arrows, room) : null;
   const opened = shown?.groups.filter(({ name }) => talks.open.get(name) && !last.open?.get(name)) ?? [];
   // By then the picture is in the page.
-  if (shown) queueMicrotask(() => begin(shown, opened.length === 1 ? opened[0] : null));
+  if (shown) queueMicrotask(() => begin(shown, opened.length === 1 ? opened[0] : null, shown.boxes.find(({ id }) => id === talks.focus)));
   last = { ...talks, shown };
   return shown;
 }
@@ -158,11 +159,11 @@ function details({ from, to, ports, more_ports: more, suggested }) {
   return html`
     <h3>${fullName(from)} to ${fullName(to)}</h3>
     <ul>
-      ${ports.map(({ port, connections, blocked, unanswered, last_s: time, reasons, ends, excuses, commands }) => html`
+      ${ports.map(({ port, connections, blocked, unanswered, last_s: time, is_timed: isTimed, reasons, ends, excuses, commands, is_partial: isPartial }) => html`
         <li>Port ${port}${ends ? ` (${ends})` : ""}:
           ${blocked ? html`<span class=${excuses.length ? "fair" : "bad"}>${count(blocked)} blocked</span>` : counted(connections, "connection")}${unanswered ? `, ${count(unanswered)} without an answer` : ""},
-          last at ${new Date(time * 1000).toLocaleString("en-GB")}.
-          ${excuses.length ? `No fault of a policy: ${excuses.join("; ")}` : `Now: ${reasons.join("; ") || "no policy decides"}`}.
+          last ${isTimed ? "at" : "no later than"} ${new Date(time * 1000).toLocaleString("en-GB")}.
+          ${excuses.length ? `No fault of a policy: ${excuses.join("; ")}` : `Now${isPartial ? " only some of the pods are allowed" : ""}: ${reasons.join("; ") || "no policy decides"}`}.
           ${commands.length ? html`<p>This prints the rules that allow it:</p>${commands.map(command)}` : nothing}</li>`)}
       ${more ? html`<li>${counted(more, "more port")}</li>` : nothing}
     </ul>

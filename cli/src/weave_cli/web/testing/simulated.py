@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from weave.gossip.v1 import gossip_pb2
 from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Arc, Cluster, Limit, Node, Pod, Ring
 from weave_cli.web.problems import problems
@@ -31,6 +32,7 @@ WORKLOADS = {
 }
 _DENIED = ("mail/queue", "shop/db")
 _REASON = "ingress denied: NetworkPolicy shop/db selects the destination, and no rule allows it"
+_OPEN = "egress allowed: no policy decides"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,7 @@ class SimulatedCluster:
     """The first node is the one that serves the page."""
 
     has_all_flows = False
+    most_verdicts = 5000
 
     def __init__(
         self, nodes: int, seed: int = 1, workloads: Mapping[str, tuple[str, int]] = WORKLOADS
@@ -93,7 +96,13 @@ class SimulatedCluster:
             ),
             rings=self._rings,
         )
-        return replace(cluster, problems=tuple(problems(Answers(), cluster, {})))
+        gossip = gossip_pb2.GetStatusResponse()
+        if away := ", ".join(node.name for node in nodes if not node.is_reachable):
+            cause, remedy = f"the mesh does not reach {away}", "Start their agents"
+            gossip.problem_list.add(
+                service="gossip", kind="peers-unreachable", cause=cause, remedy=remedy
+            )
+        return replace(cluster, problems=tuple(problems(Answers(gossip), cluster, {})))
 
     async def flows(self) -> AsyncIterator[Flows]:
         """Some connections each second, as npc reports them."""
@@ -132,13 +141,15 @@ class SimulatedCluster:
         )
         reason = _REASON if is_denied else "ingress allowed: no policy selects the destination"
         decision = Decision("ingress", is_allowed=not is_denied, reason=reason, nearest="")
-        return Verdict(not is_denied, f"TCP {source} -> {destination} port {port}", (decision,))
+        egress = Decision("egress", is_allowed=True, reason=_OPEN, nearest="")
+        connection = f"TCP {source} -> {destination} port {port}"
+        return Verdict(not is_denied, connection, (egress, decision))
 
     async def why(self, source: str, destination: str, port: int) -> str:
         """The same verdict as text."""
         verdict = await self.verdict(source, destination, port)
         word = "No fault was found." if verdict.is_allowed else "The connection fails:"
-        return f"{verdict.connection}\n\n{word} {verdict.decisions[0].reason}"
+        return f"{verdict.connection}\n\n{word} {verdict.decisions[-1].reason}"
 
     def _node(self, number: int) -> Node:
         return Node(
@@ -180,7 +191,7 @@ class SimulatedCluster:
         return {
             node.peer: tuple(
                 Pod(
-                    f"{name}-{number:x}{index:x}",
+                    f"{name}-{number}{index:02}",
                     (f"10.{32 + number // 256}.{number % 256}.{index + 2}",),
                     {"app": name.partition("/")[2]},
                 )
