@@ -20,7 +20,7 @@ compiled = scripts/install-debian-packages cores && $(BIN)/python scripts/compil
 SIM_PYTHON = $(if $(COMPILED),$(call compiled,gossip),$(BIN)/python)
 
 # One cluster lives through all of it, so the order is given.
-SUITES := policy_files coordination install policies services flushes multicast laptop account crash_loops rollouts disruption api_server nodes uninstall registry upgrade variants encryption
+SUITES := policy_files coordination install policies services flushes multicast laptop page account crash_loops rollouts disruption api_server nodes uninstall registry upgrade variants encryption
 E2E = $(SUITES:%=tests/k8s/suite/%.py)
 WITH_SITES = $(filter %/sites.py,$(E2E))
 
@@ -198,9 +198,9 @@ soak-wireguard: system build ## A short encrypted soak run with the WireGuard of
 	scripts/run-on-debian-kernel -i -t 5400 env LAB_SLOWNESS=10 XDG_CACHE_HOME=$(or $(XDG_CACHE_HOME),$(HOME)/.cache) \
 		$(BIN)/python -m tests.soak --encryption kernel --short $(ARGS)
 
-bench-web: setup front-end ## Measure the memory of the page of `weave web` after an hour, with 3 and 300 simulated nodes
+bench-web: setup front-end ## Measure the first picture of `weave web`, and its memory after an hour, with simulated nodes; needs Chromium
 	scripts/install-debian-packages browser
-	$(BIN)/python -m bench.web
+	$(BIN)/python -m bench.web $(ARGS)
 
 bench-mesh: setup ## 25 real gossip processes find each other and idle, with and without a secret; ARGS='--peers 25 --idle 30'
 	$(BIN)/python -m bench.mesh $(ARGS)
@@ -330,7 +330,7 @@ ENCLOSED_PYTEST = $(BIN)/python -m tests.k8s.enclosure $(PYTEST) -p no:xdist -s 
 IMAGES_IF_MISSING = [ -f "build/images/weave-net-$$(scripts/build-version).tgz" ] || scripts/build-images
 
 e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and Go or KUBE_BIN_DIR; SUITES='install policies' selects modules; NIGHTLY=1 adds the repetitions
-	scripts/install-debian-packages cluster $(if $(WITH_SITES),sites)
+	scripts/install-debian-packages cluster $(if $(WITH_SITES),sites) $(if $(filter %/page.py,$(E2E)),browser)
 	$(IMAGES_IF_MISSING)
 	$(BIN)/python -m tests.k8s.downloads
 	$(if $(WITH_SITES),$(BIN)/python -m tests.outside.coredns)
