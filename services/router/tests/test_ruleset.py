@@ -15,7 +15,7 @@ import pytest
 from weave_model.host_ports import HostPort, forwards
 from weave_model.prefix import Prefix
 from weave_router.core.old_network import OldNetwork
-from weave_router.core.rules import ruleset
+from weave_router.core.rules import ruleset, trials
 from weave_router.core.rules.ruleset import RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 from weave_router.core.settings import Settings
@@ -112,3 +112,10 @@ def test_host_ports_stay_when_the_kernel_lets_no_rule_change_a_packet() -> None:
 
     assert "dport 8080 dnat" in body
     assert "daddr set" not in body
+
+
+def test_kernel_without_labels_gets_a_table_without_them():
+    body = (GOLDEN / "default.nft").read_text()
+
+    assert "ct label" in body
+    assert "ct label" not in trials.without_labels(body)

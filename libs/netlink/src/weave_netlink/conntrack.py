@@ -47,8 +47,8 @@ _TCP, _TCP_STATE, _TCP_FLAGS = 1, 1, (4, 5)
 _SACK, _LIBERAL, _UNACKNOWLEDGED, _HAS_ACK = 0x02, 0x08, 0x10, 0x20
 # Without a handshake the kernel assumes SACK_PERM and BE_LIBERAL, and knows no WINDOW_SCALE.
 _PICKED_UP, _PICKED_UP_MASK = 0b1010, 0b1011
-# linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT; and CLOSE.
-_OPEN, _CLOSE = (3, 4, 5), 8
+# linux/netfilter/nf_conntrack_tcp.h: ESTABLISHED, FIN_WAIT, CLOSE_WAIT; CLOSE; and SYN_SENT.
+_OPEN, _CLOSE, _SYN_SENT = (3, 4, 5), 8, 1
 # By family: the position of the client's port in the attribute of the original direction. Before it
 # are six headers, both addresses, and the protocol with its padding.
 _CLIENT_PORT = {family: 28 + 2 * octets for octets, family in _FAMILIES.items()}
@@ -272,6 +272,11 @@ def find(either: Direction) -> Request:
     return Request(_GET, 0, _header(len(either.source)) + _tuple(ORIGINAL, either), "connection")
 
 
+def remove_by(either: Direction) -> Request:
+    """Removes the entry that `find` would return. Succeeds if there is none."""
+    return find(either)._replace(kind=_DELETE, tolerated=(errno.ENOENT,))
+
+
 def create(there: Direction, labels: bytes, timeout_s: int) -> Request:
     """Creates the entry of a running connection without NAT. Succeeds if there is one."""
     parts = [
@@ -289,6 +294,18 @@ def create(there: Direction, labels: bytes, timeout_s: int) -> Request:
         parts.append(wire.nested(_STATE, wire.nested(_TCP, state, *liberal)))
     flags = wire.NLM_F_CREATE | wire.NLM_F_EXCL
     return Request(_UPDATE, flags, b"".join(parts), "forgotten connection", (errno.EEXIST,))
+
+
+def announce(there: Direction, timeout_s: int) -> Request:
+    """Creates the entry of a TCP connection without NAT that is about to begin."""
+    parts = [
+        _header(len(there.source)),
+        _tuple(ORIGINAL, there),
+        _tuple(_REPLY, there.back),
+        wire.attribute(_TIMEOUT, timeout_s.to_bytes(4, "big")),
+        wire.nested(_STATE, wire.nested(_TCP, wire.attribute(_TCP_STATE, bytes([_SYN_SENT])))),
+    ]
+    return Request(_UPDATE, wire.NLM_F_CREATE | wire.NLM_F_EXCL, b"".join(parts), "connection")
 
 
 def _tuple(kind: int, either: Direction) -> bytes:

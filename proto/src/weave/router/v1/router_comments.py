@@ -98,6 +98,7 @@ COMMENTS = {
     (4, 22, 2, 4): ' For ICMP, it is the identifier of the request. 0: the kernel chooses one.\n',
     (4, 22, 2, 5): ' The last chain of this node drops the packet, so no program gets it.\n',
     (4, 22, 2, 6): ' ICMP: the size of the packet with its headers, which no router may divide. 0: a small one.\n',
+    (4, 22, 2, 7): ' "eth0": the packet leaves the pod by this interface. A TCP connection then passes by a proxy to\n which rules in the pod redirect it, with NAT or by their routes. Empty: it goes as any other.\n',
     (4, 23, 4, 0, 2, 3): ' Nothing came back. Programs need not answer UDP.\n',
     (4, 23, 4, 0, 2, 4): ' An ICMP error came back: no packet reaches the destination.\n',
     (4, 23, 4, 0, 2, 5): ' The sandbox has no free port for a connection to the destination, so it sends nothing.\n',

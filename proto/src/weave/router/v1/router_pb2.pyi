@@ -1082,6 +1082,7 @@ class TraceConnectionRequest(_message.Message):
     SOURCE_PORT_FIELD_NUMBER: _builtins.int
     WITHHELD_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
+    INTERFACE_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """"10.96.0.10"."""
     protocol: _builtins.str
@@ -1094,6 +1095,10 @@ class TraceConnectionRequest(_message.Message):
     """The last chain of this node drops the packet, so no program gets it."""
     size: _builtins.int
     """ICMP: the size of the packet with its headers, which no router may divide. 0: a small one."""
+    interface: _builtins.str
+    """"eth0": the packet leaves the pod by this interface. A TCP connection then passes by a proxy to
+    which rules in the pod redirect it, with NAT or by their routes. Empty: it goes as any other.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.AttachmentKey:
         """The interface of the pod that sends. Absent: the node itself sends."""
@@ -1108,10 +1113,11 @@ class TraceConnectionRequest(_message.Message):
         source_port: _builtins.int = ...,
         withheld: _builtins.bool = ...,
         size: _builtins.int = ...,
+        interface: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "key", b"key", "port", b"port", "protocol", b"protocol", "size", b"size", "source_port", b"source_port", "withheld", b"withheld"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "interface", b"interface", "key", b"key", "port", b"port", "protocol", b"protocol", "size", b"size", "source_port", b"source_port", "withheld", b"withheld"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -189,9 +189,13 @@ def _withdrawn() -> Iterator[bytes]:
 
 def _dropped(direction: Direction) -> BaseChain:
     """Counts, reports the first packet of each connection, and drops. Packets of
-    this node itself may pass."""
-    rules = [expressions.is_local() + _ACCEPT, expressions.count(DROPPED[direction])]
-    rules += *lost_rules.denying(), blocked.counting(direction)
+    this node itself may pass. A trial is only dropped."""
+    rules = [expressions.is_local() + _ACCEPT, *(e + _DROP for e in expressions.trial_packets())]
+    rules += (
+        expressions.count(DROPPED[direction]),
+        *lost_rules.denying(),
+        blocked.counting(direction),
+    )
     purpose = f"network policies do not allow this {direction}"
     return BaseChain((*rules, *_told(direction, _DROP), _DROP), purpose=purpose)
 
@@ -199,6 +203,7 @@ def _dropped(direction: Direction) -> BaseChain:
 def _staged() -> Iterator[bytes]:
     """Reports the first packet of each connection. Then policies decide as usual."""
     yield expressions.is_local() + _RETURN
+    yield from (each + _RETURN for each in expressions.trial_packets())
     yield expressions.condition_expressions(MidStream()) + _RETURN
     yield from _told(STAGED, _RETURN)
 

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from weave_model import trials
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack
 from weave_netlink.conntrack import Ends, Group, GroupReader
@@ -60,6 +61,11 @@ class Alike:
     def count(self) -> int:
         """The number of connections."""
         return len(self.group.handles)
+
+    @property
+    def is_trial(self) -> bool:
+        """Whether a router has begun them as a test."""
+        return _has(self.group.labels, label_bits(trials.LABEL))
 
     def is_judged(self, local: Container[Prefix]) -> bool:
         """Whether the fallback knows that the policies of these addresses have seen them."""

@@ -9,7 +9,7 @@ import functools
 import struct
 from collections.abc import Sequence
 
-from weave_model import groups
+from weave_model import groups, trials
 from weave_model.footprint import FOOTPRINT
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
@@ -58,7 +58,7 @@ _ADDRESS = {
 _FAMILY = {Family.IPV4: 2, Family.IPV6: 10}
 _NEXT_HOP = {Family.IPV4: 1, Family.IPV6: 2}
 _NETWORK, _TRANSPORT = 1, 2
-_MARK, _IIFNAME, _OIFNAME, _NFPROTO, _L4PROTO = 3, 6, 7, 15, 16
+_PRIORITY, _MARK, _IIFNAME, _OIFNAME, _NFPROTO, _L4PROTO = 2, 3, 6, 7, 15, 16
 _EQUAL, _NOT_EQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
 _ESTABLISHED_OR_RELATED, _NEW, _UNTRACKED = 2 | 4, 8, 64
 _SYN = 2
@@ -222,6 +222,12 @@ def is_unjudged(direction: Direction) -> bytes:
 def has_label(*numbers: int) -> bytes:
     """The connection has one of these labels."""
     return tracking(_CT_LABELS) + has_bits(label_bits(*numbers))
+
+
+def trial_packets() -> tuple[bytes, bytes]:
+    """The packet belongs to a trial of a router. The second test is for untracked packets."""
+    priority = meta(_PRIORITY) + compare(_EQUAL, struct.pack("=I", trials.PRIORITY))
+    return has_label(trials.LABEL), priority
 
 
 def lacks_label(number: int) -> bytes:

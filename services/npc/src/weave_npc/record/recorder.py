@@ -264,7 +264,9 @@ class Recorder:
             self._add(edge, Counts(int(time.time()), open=count))
 
     def _add(self, edge: Edge, counts: Counts) -> None:
-        if not edge.is_test and (ALL in self._wanted or edge.may_concern(self._wanted)):
+        # Any pod could take the label, but whoever creates one beside the agents has their rights.
+        is_test = edge.is_test or edge.is_check_in(self._config.live_settings.partition("/")[0])
+        if not is_test and (ALL in self._wanted or edge.may_concern(self._wanted)):
             self._period.ledger.add(edge, counts)
 
     def _note_losses(self) -> None:
@@ -291,7 +293,7 @@ class Recorder:
 
 def _working(connections: Iterable[Alike]) -> Iterable[tuple[Ends, int]]:
     for each in connections:
-        if each.group.is_open and each.group.is_answered and not each.is_cut:
+        if each.group.is_open and each.group.is_answered and not (each.is_cut or each.is_trial):
             # If conntrack has missed the handshake, the server has probably the lower port.
             flow = min(each.flow, each.reverse or each.flow, key=lambda flow: flow.port)
             asked = each.service.address if each.service and flow is each.flow else None

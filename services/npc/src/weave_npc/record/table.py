@@ -5,6 +5,8 @@ their links, so it stays the same while pods come and go.
 
 A DNS cache on the node turns conntrack off for its packets. There each datagram or SYN of a pod
 counts as a connection, and the cache's datagram or SYN as its answer.
+
+The trials of the routers (`weave_model.trials`) do not count.
 """
 
 from __future__ import annotations
@@ -119,7 +121,8 @@ def _requests(messages: Messages) -> Iterator[Request]:
     for tally in tallies:
         yield from tally.sets(messages)
     yield from answer_rules.sets(messages)
-    chains = {tally.name: BaseChain(tuple(tally.rules())) for tally in tallies}
+    skipped = [each + _ACCEPT for each in expressions.trial_packets()]
+    chains = {tally.name: BaseChain((*skipped, *tally.rules())) for tally in tallies}
     yield from base.writing(messages, chains | _chains())
 
 

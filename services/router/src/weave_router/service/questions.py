@@ -113,7 +113,8 @@ async def _answers(
             for workload in [item.attachment.workload]
             if item.sandbox_exists and question.pod == f"{workload.namespace}/{workload.name}"
         )
-        yield inspection_pb2.InspectionAnswer(item=next(named, None))
+        newest = max(named, key=lambda item: item.attachment.generation, default=None)
+        yield inspection_pb2.InspectionAnswer(item=newest)
     else:
         yield await answer_to(service, peer, question)
 

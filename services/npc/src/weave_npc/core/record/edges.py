@@ -8,6 +8,8 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from weave_model.trials import CHECK_LABEL
+
 # For each workload as a source, inside and outside the cluster. A port scan only fills the second.
 MOST_ANSWERED, MOST_FAILED = 2000, 200
 # For each workload as a destination, of each kind of source that is no pod.
@@ -60,6 +62,11 @@ class Edge(NamedTuple):
         """Whether these are the router's test packets: between its test pods, or pings of one."""
         kinds = {self.source.kind, self.destination.kind}
         return kinds == {Kind.UNKNOWN} or (kinds == {Kind.UNKNOWN, Kind.NODE} and not self.protocol)
+
+    def is_check_in(self, namespace: str) -> bool:
+        """Whether a pod of `kubectl weave check` in this namespace is at an end."""
+        ends = (end for end in self[:2] if end.kind is Kind.POD and end.namespace == namespace)
+        return any(CHECK_LABEL in dict(end.labels) for end in ends)
 
     def may_concern(self, namespaces: Collection[str]) -> bool:
         """Whether a pod of one of them is at an end, or may be."""

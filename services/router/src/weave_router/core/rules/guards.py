@@ -19,6 +19,7 @@ from weave_router.core.rules import (
     short_ttl,
     spare_port,
     tcp_flags,
+    trials,
     users,
     wireguard,
 )
@@ -69,7 +70,7 @@ def chains(options: RulesetOptions) -> list[Chain]:
         Chain("guard_in", _guard_in(options), hook("filter", "input", -300)),
         Chain("guard_out", _guard_out(options), hook("filter", "output", -300)),
         Chain("guard_fwd", _guard_fwd(options), hook("filter", "forward", -300)),
-        Chain("new_from", _new_from(), hook("nat", "prerouting", _FIRST)),
+        Chain("new_from", _new_from(options), hook("nat", "prerouting", _FIRST)),
         Chain("new_out", _new_out(), hook("nat", "postrouting", _FIRST)),
     ]
 
@@ -251,7 +252,7 @@ def _redirects() -> list[str]:
     ]
 
 
-def _new_from() -> list[str]:
+def _new_from(options: RulesetOptions) -> list[str]:
     """A device whose group and name do not match cannot open a connection. Others could pass for
     ours, or ours for others."""
     mismatch = "the name of the device does not match its group"
@@ -260,6 +261,7 @@ def _new_from() -> list[str]:
         drop(f"iifname {TUNNELS} iifgroup != {naming.TUNNEL_GROUP}", mismatch),
         # A pod may have put this device on the node. In the group of pods it has no binding.
         drop(f"iifgroup {naming.TUNNEL_GROUP} iifname != {TUNNELS}", mismatch),
+        *when(not options.is_plain_host, trials.OF_PROBE_PODS),
         Anchor.NEW_FROM_LAST,
     ]
 

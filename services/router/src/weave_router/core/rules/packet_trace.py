@@ -7,9 +7,10 @@ own chains at the edges of each hook show how far such a packet came.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from weave_model import trials
 from weave_model.prefix import Prefix
 from weave_router.core.rules.chain import drop
 from weave_router.core.state import LEGACY_CHAIN, LEGACY_CHAINS, Accept
@@ -56,6 +57,10 @@ _CHAINS = {
 }
 # Connection tracking recognises a packet at priority -200, so answers match only after it.
 _ANSWERS = {Place.ANSWER_IN: ("prerouting", -190), Place.ANSWER_OUT: ("output", -190)}
+
+# The chains that label a trial, by hook. They are no part of a packet's way.
+LABELLING = {"trial_in": "prerouting", "trial_out": "output"}
+_PRIORITY = "{:x}:{:x}".format(*divmod(trials.PRIORITY, 1 << 16))
 
 
 class Verdict(enum.Enum):
@@ -133,11 +138,13 @@ def table(
     *,
     dropped: str = "",
     answers: str = "",
+    trial: Sequence[str] = (),
     is_owned: bool = False,
 ) -> str:
     """The table that makes the kernel trace packets. `starts`: places, each with the match that
     selects packets there. `dropped`: a match for packets that end where all other chains end.
-    `answers`: a match for packets of known connections."""
+    `answers`: a match for packets of known connections. `trial`: matches for the packets of a
+    trial, and then for its answers."""
     rules: dict[Place, list[str]] = {}
     lines = [_head(is_owned=is_owned)]
     if dropped:
@@ -147,6 +154,12 @@ def table(
         rules.setdefault(place, []).append(f"{match} meta nftrace set 1")
     if answers:
         rules |= {place: [f"{answers} meta nftrace set 1"] for place in _ANSWERS}
+    for name, hook in LABELLING.items() if trial else ():
+        lines += [f"chain {name} {{", f"type filter hook {hook} priority -190; policy accept;"]
+        lines.append(f"{trial[0]} ct label set {trials.LABEL}")
+        # A DNS cache on the node turns conntrack off.
+        lines += (f"{match} ct state untracked meta priority set {_PRIORITY}" for match in trial)
+        lines.append("}")
     for place, (hook, priority) in (_CHAINS | (_ANSWERS if answers else {})).items():
         lines.append(f"chain {place} {{")
         lines.append(f"type filter hook {hook} priority {priority}; policy accept;")

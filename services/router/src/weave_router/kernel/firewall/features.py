@@ -40,6 +40,11 @@ def can_change_packets(nft: Nftables) -> bool:
     return os.strerror(errno.EPERM) not in refusal(nft, "chain c { udp dport set 1; }")
 
 
+def has_labels(nft: Nftables) -> bool:
+    """Only network policies and several sites need CONFIG_NF_CONNTRACK_LABELS."""
+    return not lacking(nft, {"labels": "ct label set 1"})
+
+
 def refusal(nft: Nftables, body: str) -> str:
     """Why the kernel refuses a table with this content. Empty: it does not."""
     try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import struct
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from weave_model.prefix import Family, Prefix
 from weave_netlink import wire
@@ -51,6 +51,7 @@ class Trace:
         *,
         dropped: str = "",
         answers: str = "",
+        trial: Sequence[str] = (),
         is_owned: bool = False,
     ) -> None:
         """`starts`: matches that select packets, each with the hook where it applies. The rest: see
@@ -64,7 +65,9 @@ class Trace:
         try:
             # A killed process may have left a table behind.
             nft.remove(self._table)
-            table = packet_trace.table(starts, dropped=dropped, answers=answers, is_owned=is_owned)
+            table = packet_trace.table(
+                starts, dropped=dropped, answers=answers, trial=trial, is_owned=is_owned
+            )
             nft.run(self._table, table)
         except BaseException:
             self._listener.close()
@@ -106,7 +109,8 @@ def _steps(listener: Listener) -> list[Step]:
             messages += listener.read()
             if listener.is_drained:
                 break
-    return [_step(message) for message in messages if message.kind == _TRACE]
+    steps = (_step(message) for message in messages if message.kind == _TRACE)
+    return [e for e in steps if not (e.is_ours and e.chain.chain in packet_trace.LABELLING)]
 
 
 def _step(message: Message) -> Step:

@@ -16,7 +16,7 @@ from typing import Any
 
 from weave_model.prefix import Prefix, coalesce, cover, parse_address
 from weave_router.core.planner.memo import Memo
-from weave_router.core.rules import ruleset
+from weave_router.core.rules import ruleset, trials
 from weave_router.core.state import Binding, Element
 from weave_router.kernel.firewall import features
 from weave_router.kernel.firewall.nftables import Nftables, NftablesError
@@ -121,13 +121,15 @@ class WeaveTable:
         try:
             self._nft.run(ruleset.TABLE, ruleset.replacement(body, *self._names()))
         except NftablesError:
-            plain = ruleset.without_port_changes(body)
+            plain, bare = ruleset.without_port_changes(body), trials.without_labels(body)
             if plain != body and not features.can_change_packets(self._nft):
                 self._load(plain)
                 log.warning(
                     "the kernel lets no rule change a packet, so the spare port does not work, "
                     "and the MSS of pods is not clamped"
                 )
+            elif bare != body and not features.has_labels(self._nft):
+                self._load(bare)
             else:
                 # A set of another release may have another type.
                 self._create_again(body)

@@ -6,6 +6,7 @@ import enum
 import errno
 import select
 import socket
+import struct
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -43,6 +44,8 @@ class Attempt:
     is_withheld: bool = False
     # Of an ICMP packet. 0: a small one.
     size: int = 0
+    # The interface of the sandbox by which the packet must leave. Empty: the routes choose.
+    interface: str = ""
 
 
 class Reply(enum.Enum):
@@ -103,8 +106,17 @@ def bound(protocol: Protocol, source: Endpoint, proc_sys: Path = sysctl.PROC_SYS
 
 
 def connect(mouth: socket.socket, attempt: Attempt) -> Reply:
-    """Sends the first packet, and waits for an answer."""
+    """Sends the first packet, and waits for an answer. The caller closes the socket at once.
+
+    A TCP socket holds back the last packet of the handshake for 0.2 s, and ends with a reset. So no
+    program gets the connection, and no proxy opens one of its own in turn.
+    """
     protocol, target = attempt.protocol, attempt.target
+    if protocol is Protocol.TCP:
+        mouth.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 1)
+        mouth.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    if attempt.interface:
+        mouth.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, attempt.interface.encode())
     code = mouth.connect_ex((written(target), target[1]))
     if protocol is not Protocol.TCP and not code:
         code = _send(mouth, attempt)

@@ -6,6 +6,7 @@ with the process, also if the process is killed.
 
 from __future__ import annotations
 
+import contextlib
 import socket
 from collections.abc import Callable, Collection
 from functools import partial
@@ -16,11 +17,11 @@ from weave_model.prefix import Family, Prefix
 from weave_router.core.rules import tunnel_trace
 from weave_router.core.rules.packet_trace import Endpoint, Place, Step
 from weave_router.kernel import sysctl
-from weave_router.kernel.firewall.nftables import Nftables, rule_text
+from weave_router.kernel.firewall.nftables import Nftables, NftablesError, rule_text
 from weave_router.kernel.firewall.packet_trace import Trace
 from weave_router.kernel.pods import namespace
 from weave_router.kernel.pods.namespace import OpenedNamespace
-from weave_router.kernel.probes import first_packets
+from weave_router.kernel.probes import first_packets, trial_entries
 from weave_router.kernel.probes.first_packets import Attempt, Protocol, Reply, written
 
 _HEADERS = {Family.IPV4: "ip", Family.IPV6: "ip6"}
@@ -41,7 +42,8 @@ class TracedConnections:
     def begin(self, sandbox: OpenedNamespace | None, attempt: Attempt) -> tuple[Reply, list[Step]]:
         """Connects from a sandbox or from the node itself, and closes the connection at once.
 
-        The kernel chooses the address, as for most programs.
+        The kernel chooses the address, as for most programs. A TCP connection with an interface
+        passes by a proxy in the sandbox.
         Raises NftablesError, or OSError if the sandbox cannot send to the target.
         """
 
@@ -55,17 +57,24 @@ class TracedConnections:
         with inside(partial(self._bound, protocol, (address, attempt.source_port))) as mouth:
             source = address, mouth.getsockname()[1]
             place = Place.PREROUTING if sandbox else Place.OUTPUT
+            if attempt.interface and protocol is Protocol.TCP:
+                inside(partial(trial_entries.exempt, source, target))
             trace = self._trace(place, protocol, source, target, is_withheld=attempt.is_withheld)
             try:
                 reply = first_packets.connect(mouth, attempt)
+                if protocol is Protocol.TCP and reply is Reply.ACCEPTED:
+                    mouth.close()
             finally:
                 steps = trace.steps()
+            if protocol is not Protocol.ICMP and mouth.fileno() >= 0:
+                # No reset has ended the entry, so its label would hide a connection of a program.
+                trial_entries.forget(protocol, source, target)
         return reply, steps
 
     def watch(self, protocol: Protocol, source: Endpoint, target: Endpoint) -> Trace:
         """Starts to trace one connection that arrives at this node, in both directions. Raises
         NftablesError or OSError."""
-        return self._trace(Place.PREROUTING, protocol, source, target)
+        return self._trace(Place.PREROUTING, protocol, source, target, is_trial=False)
 
     def watch_tunnels(self, addresses: Collection[Prefix]) -> Trace:
         """Starts to trace the tunnels to these addresses. Raises NftablesError or OSError."""
@@ -87,6 +96,7 @@ class TracedConnections:
         target: Endpoint,
         *,
         is_withheld: bool = False,
+        is_trial: bool = True,
     ) -> Trace:
         family = source[0].family
         header = _HEADERS[family]
@@ -98,10 +108,19 @@ class TracedConnections:
         # Rules may translate the addresses of an answer.
         known = f"ct original {header} saddr {written(source)} meta l4proto {_NUMBERS[word]}"
         known = f"{known} ct original proto-src {source[1]}"
-        return Trace(
+        trial = [there]
+        if protocol is not Protocol.ICMP:
+            back = f"{header} saddr {written(target)} {header} daddr {written(source)}"
+            trial.append(f"{back} {word} sport {target[1]} {word} dport {source[1]}")
+        trace = partial(
+            Trace,
             self._nft,
             [(place, there)],
             answers=f"ct direction reply {known}",
             dropped=f"ct direction original {known}" if is_withheld else "",
             is_owned=True,
         )
+        # A kernel without labels runs no npc, and so has no record.
+        with contextlib.suppress(NftablesError):
+            return trace(trial=trial if is_trial else ())
+        return trace()

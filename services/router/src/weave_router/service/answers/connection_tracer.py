@@ -57,6 +57,7 @@ _IMPOSSIBLE = (
     errno.EHOSTUNREACH,
     errno.EINVAL,
     errno.EACCES,
+    errno.ENODEV,
 )
 
 
@@ -83,6 +84,7 @@ class ConnectionTracer:
             request.source_port,
             request.withheld,
             min(request.size, _MAX_BYTES),
+            request.interface,
         )
         key = read_key(request.key) if request.HasField("key") else None
 
