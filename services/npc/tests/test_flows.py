@@ -58,8 +58,8 @@ async def test_open_connections_have_names_service_and_policy(
         found = await flows.present(Question())
 
     most, other = found.flows
-    assert most.source == End("shop/web", Prefix.parse(WEB), 0)
-    assert most.destination == End("shop/db", Prefix.parse(DB), 5432)
+    assert most.source == End("shop/web", Prefix.parse(WEB), 0, "", "pod", "shop", "web")
+    assert most.destination == End("shop/db", Prefix.parse(DB), 5432, "", "pod", "shop", "db")
     assert most.service == End("shop/database", Prefix.parse(SERVICE), 80)
     assert (most.state, most.amount, most.direction) == (State.OPEN, Amount(3, 300), "local")
     assert most.reasons == (ALLOWED,)

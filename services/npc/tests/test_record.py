@@ -4,13 +4,17 @@ import pytest
 
 from services.npc.tests.core.test_names_in_the_table import policy
 from services.npc.tests.fake_connections import enforcement
+from weave_model.trials import CHECK_LABEL
 from weave_npc.core.growth import LIFE_S, Growth, Reading
 from weave_npc.core.record import edges
 from weave_npc.core.record.edges import Counts, Edge, Kind, Ledger, Party
+from weave_npc.core.record.parties import party
 from weave_npc.core.record.periods import KEPT_S, Covered, Period, Span, gaps
 from weave_npc.core.record.verdicts import Judge
 from weave_npc.record import files
 from weave_npc.record.files import RecordFiles
+from weave_policy.facts import Pod, PodKey
+from weave_policy.network_policy import parse_network_policy
 
 __all__ = ["enforcement"]
 
@@ -145,6 +149,27 @@ def test_edges_of_departed_pods_are_judged_by_their_labels(enforcement):
 
     assert verdicts == [True, False, False, False]
     assert judge.decide(edge(edges.UNKNOWN, pod("db"))) is None
+
+
+def test_dry_run_finds_a_call_that_breaks_for_one_replica(enforcement):
+    """The change closes set-1."""
+    world, key = enforcement.world, "statefulset.kubernetes.io/pod-name"
+    for name in ("set-0", "set-1"):
+        world.put_pod(Pod(PodKey("shop", name), {"app": "set", key: name}))
+    spec = {"podSelector": {"matchLabels": {key: "set-1"}}, "policyTypes": ["Ingress"]}
+    closing = parse_network_policy({"metadata": {"namespace": "shop", "name": "a"}, "spec": spec})
+    call = edge(pod("web"), party(world.pods[PodKey("shop", "set-0")]))
+
+    verdict = Judge(world, "n1", [closing.policy], []).decide(call)
+
+    assert verdict[:3] == (False, True, True)
+    assert not verdict.is_unchanged
+
+
+def test_only_pods_of_the_check_beside_the_agents_are_hidden():
+    call = edge(Party(Kind.POD, "shop", "check", labels=((CHECK_LABEL, "x"),)), pod("db"))
+
+    assert [call.is_check_in(each) for each in ("shop", "kube-system", "")] == [True, False, False]
 
 
 def outside(number, domain):

@@ -234,11 +234,15 @@ def _flow(found: npc_pb2.Flow) -> Flow:
         service=_end(found.service) if found.HasField("service") else None,
         reasons=tuple(found.reasons),
         bytes=found.bytes,
+        is_allowed=found.verdict == "allowed" if found.verdict else None,
+        lacks_rule=found.lacks_rule,
+        is_late_answer=found.late_answer,
     )
 
 
 def _end(found: npc_pb2.Flow.End) -> End:
-    return End(found.name, found.address, found.port, found.domain)
+    who = found.kind, found.namespace, found.object_name
+    return End(found.name, found.address, found.port, found.domain, *who)
 
 
 def _verdict(answer: npc_pb2.ExplainResponse) -> Verdict:

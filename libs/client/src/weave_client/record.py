@@ -45,6 +45,10 @@ class Edge:
     # By the present policies. None: not asked, or an end is not known.
     is_allowed: bool | None = None
     reasons: tuple[str, ...] = ()
+    # `is_allowed` holds only for some pods of the two workloads.
+    is_partial: bool = False
+    # It is denied only because no rule allows it.
+    lacks_rule: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +87,8 @@ def read_record(found: npc_pb2.Record) -> Record:
             via=each.via,
             is_allowed=each.verdict == "allowed" if each.verdict else None,
             reasons=tuple(each.reasons),
+            is_partial=each.partial,
+            lacks_rule=each.lacks_rule,
         )
         for each in found.edges
     )

@@ -164,6 +164,12 @@ class End:
     port: int
     # The name that the source has looked up for the address. Empty if it is unknown.
     domain: str = ""
+    # "pod", "node", "outside" or "unknown". Empty for a Service.
+    kind: str = ""
+    # Of a pod.
+    namespace: str = ""
+    # The name of the pod or node alone.
+    object_name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +194,12 @@ class Flow:
     reasons: tuple[str, ...]
     # In both directions. 0: the kernel does not count them. Packets on the fast path are missing.
     bytes: int = 0
+    # Whether the present policies allow a blocked connection. None: npc does not say.
+    is_allowed: bool | None = None
+    # They deny it only because no rule allows it.
+    lacks_rule: bool = False
+    # The blocked datagram is probably an answer whose question conntrack had forgotten.
+    is_late_answer: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from weave_model.workloads import Workload
 
 ALL = "*"
 POD, NODE, OUTSIDE, UNKNOWN, OTHER = "pod", "node", "outside", "unknown", "other"
+SOME = "for some pods: "
 # Nodes take a new value at slightly different times.
 _TOGETHER = dt.timedelta(seconds=10)
 _NAMED = 5
@@ -35,6 +36,7 @@ class Link:
     via: tuple[str, ...]
     # From the pod's own node to the pod's address, as the probes of the kubelet.
     is_like_probe: bool
+    # By the present policies, for all its pods. None: they differ, or an end is not known.
     is_allowed: bool | None
     reasons: tuple[str, ...]
     # Why no policy is to blame for its blocked connections. Empty: one is.
@@ -44,6 +46,18 @@ class Link:
     denials: tuple[str, ...] = ()
     # From a pod to the node on which it runs.
     is_to_own_node: bool = False
+    # The policies deny it for some of its pods, and allow it for others.
+    is_partial: bool = False
+    # Where the policies deny it, that is only because no rule allows it.
+    lacks_rule: bool = False
+    # When the last blocked connection began. None: there is none, or the record only knows that it
+    # was not after `last`.
+    last_blocked: dt.datetime | None = None
+
+    @property
+    def is_judged(self) -> bool:
+        """Whether the policies have a verdict for all its pods, or for some."""
+        return self.is_allowed is not None or self.is_partial
 
     @property
     def namespaces(self) -> set[str]:
@@ -164,7 +178,14 @@ def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
     answered = once(by_direction(edge.answered for edge in edges))
     # The latest labels decide.
     latest = max(edges, key=lambda edge: edge.last)
-    denied = (edge for edge in edges if edge.blocked and edge.is_allowed is False)
+    denied = [edge for edge in edges if edge.is_allowed is False]
+    # In a dry run, pods with some labels can lose what others gain.
+    losing = [e for e in denied if e.is_partial or (latest.is_allowed and (e.answered or e.open))]
+    reasons = (reason for edge in losing or [latest] for reason in edge.reasons)
+    prefix = SOME * bool(losing or latest.is_partial)
+    # An edge has one time for all its connections.
+    stopped = max((e for e in edges if e.blocked), key=lambda edge: edge.last, default=None)
+    is_timed = stopped and not (stopped.answered or stopped.unanswered or stopped.open)
     return Link(
         source=_plain(latest.source),
         destination=replace(latest.destination, labels={}),
@@ -176,9 +197,12 @@ def _link(edges: Sequence[Edge], *, is_like_probe: bool) -> Link:
         last=max(edge.last for edge in edges),
         via=tuple(sorted({edge.via for edge in edges if edge.via})),
         is_like_probe=is_like_probe,
-        is_allowed=latest.is_allowed,
-        reasons=latest.reasons,
-        denials=tuple(dict.fromkeys(reason for edge in denied for reason in edge.reasons)),
+        is_allowed=None if losing else latest.is_allowed,
+        reasons=tuple(dict.fromkeys(prefix + reason for reason in reasons)),
+        denials=tuple(dict.fromkeys(prefix + r for e in denied if e.blocked for r in e.reasons)),
+        is_partial=bool(losing),
+        lacks_rule=bool(denied) and all(edge.lacks_rule for edge in denied),
+        last_blocked=stopped.last if stopped and is_timed else None,
     )
 
 

@@ -218,6 +218,7 @@ def explained() -> npc_pb2.ExplainResponse:
         name="ingress",
         text="ingress denied: NetworkPolicy shop/db selects the destination, and no rule allows it",
         nearest="rule 1 of NetworkPolicy shop/db: it allows TCP 80",
+        denial=npc_pb2.DENIAL_NO_RULE,
     )
     return npc_pb2.ExplainResponse(connection=BLOCKED, directions=[direction])
 

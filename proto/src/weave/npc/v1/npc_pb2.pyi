@@ -20,6 +20,32 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _Denial:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _DenialEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Denial.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    DENIAL_UNSPECIFIED: _Denial.ValueType  # 0
+    """They allow it."""
+    DENIAL_NO_RULE: _Denial.ValueType  # 1
+    """Policies select the pod, and no rule allows it."""
+    DENIAL_DENY_RULE: _Denial.ValueType  # 2
+    DENIAL_UNKNOWN_POD: _Denial.ValueType  # 3
+    """A Deny rule might match, and the pod at the other end is not known yet."""
+
+class Denial(_Denial, metaclass=_DenialEnumTypeWrapper):
+    """Why the policies of one end deny a connection."""
+
+DENIAL_UNSPECIFIED: Denial.ValueType  # 0
+"""They allow it."""
+DENIAL_NO_RULE: Denial.ValueType  # 1
+"""Policies select the pod, and no rule allows it."""
+DENIAL_DENY_RULE: Denial.ValueType  # 2
+DENIAL_UNKNOWN_POD: Denial.ValueType  # 3
+"""A Deny rule might match, and the pod at the other end is not known yet."""
+Global___Denial: _TypeAlias = Denial  # noqa: Y015
+
 class _FlowState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -361,6 +387,7 @@ class ExplainResponse(_message.Message):
         ALLOWED_FIELD_NUMBER: _builtins.int
         TEXT_FIELD_NUMBER: _builtins.int
         NEAREST_FIELD_NUMBER: _builtins.int
+        DENIAL_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         """"egress" for the policies that select the source, "ingress" for those of the destination."""
         allowed: _builtins.bool
@@ -368,6 +395,7 @@ class ExplainResponse(_message.Message):
         """One sentence about the policy or rule that decides."""
         nearest: _builtins.str
         """The rule that nearly allows the connection, and why it does not. Empty: there is none."""
+        denial: Global___Denial.ValueType
         def __init__(
             self,
             *,
@@ -375,10 +403,11 @@ class ExplainResponse(_message.Message):
             allowed: _builtins.bool = ...,
             text: _builtins.str = ...,
             nearest: _builtins.str = ...,
+            denial: Global___Denial.ValueType = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "name", b"name", "nearest", b"nearest", "text", b"text"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "denial", b"denial", "name", b"name", "nearest", b"nearest", "text", b"text"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -391,22 +420,26 @@ class ExplainResponse(_message.Message):
         TEXT_FIELD_NUMBER: _builtins.int
         ADVICE_FIELD_NUMBER: _builtins.int
         STOPS_FIELD_NUMBER: _builtins.int
+        ASSUMES_NO_SERVICE_FIELD_NUMBER: _builtins.int
         text: _builtins.str
         """One sentence, without a full stop."""
         advice: _builtins.str
         """What to do about it. Empty: nothing."""
         stops: _builtins.bool
         """It keeps the source from using the name, although a rule may allow it."""
+        assumes_no_service: _builtins.bool
+        """The verdict only holds if no node translates the destination, which npc does not find out."""
         def __init__(
             self,
             *,
             text: _builtins.str = ...,
             advice: _builtins.str = ...,
             stops: _builtins.bool = ...,
+            assumes_no_service: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["advice", b"advice", "stops", b"stops", "text", b"text"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["advice", b"advice", "assumes_no_service", b"assumes_no_service", "stops", b"stops", "text", b"text"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -927,6 +960,9 @@ class Flow(_message.Message):
         ADDRESS_FIELD_NUMBER: _builtins.int
         PORT_FIELD_NUMBER: _builtins.int
         DOMAIN_FIELD_NUMBER: _builtins.int
+        KIND_FIELD_NUMBER: _builtins.int
+        NAMESPACE_FIELD_NUMBER: _builtins.int
+        OBJECT_NAME_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         """"shop/web" for a pod or a Service, "node n1" for a node. Empty: unknown."""
         address: _builtins.str
@@ -936,6 +972,12 @@ class Flow(_message.Message):
         """The name that the source has looked up for this address. Empty: npc knows none. The pod
         chooses it. It has only a-z, 0-9, "-", "_" and ".", after "~" if its start is cut off.
         """
+        kind: _builtins.str
+        """As in Record.Party: "pod", "node", "outside" or "unknown". Empty for a Service."""
+        namespace: _builtins.str
+        """Of a pod."""
+        object_name: _builtins.str
+        """The name of the pod or node alone: "web-0", "n1"."""
         def __init__(
             self,
             *,
@@ -943,10 +985,13 @@ class Flow(_message.Message):
             address: _builtins.str = ...,
             port: _builtins.int = ...,
             domain: _builtins.str = ...,
+            kind: _builtins.str = ...,
+            namespace: _builtins.str = ...,
+            object_name: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "domain", b"domain", "name", b"name", "port", b"port"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "domain", b"domain", "kind", b"kind", "name", b"name", "namespace", b"namespace", "object_name", b"object_name", "port", b"port"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -961,6 +1006,9 @@ class Flow(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     REASONS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
+    LACKS_RULE_FIELD_NUMBER: _builtins.int
+    LATE_ANSWER_FIELD_NUMBER: _builtins.int
     time_unix_s: _builtins.float
     """When npc noticed it. 0 for open connections."""
     time: _builtins.str
@@ -975,6 +1023,16 @@ class Flow(_message.Message):
     bytes: _builtins.int
     """Of open connections, in both directions. 0: the kernel counts only if the setting
     net.netfilter.nf_conntrack_acct is 1. It does not count packets that use the fast path.
+    """
+    verdict: _builtins.str
+    """Of blocked connections, by the present policies: "allowed" or "denied". Empty: npc has had no
+    time for it, or the destination is a multicast group.
+    """
+    lacks_rule: _builtins.bool
+    """The present policies deny it only because no rule allows it."""
+    late_answer: _builtins.bool
+    """The blocked datagram went from a port as servers have it to a port as clients have it. So it is
+    probably an answer that came after conntrack had forgotten the question.
     """
     @_builtins.property
     def source(self) -> Global___Flow.End: ...
@@ -1004,10 +1062,13 @@ class Flow(_message.Message):
         service: Global___Flow.End | None = ...,
         reasons: _abc.Iterable[_builtins.str] | None = ...,
         bytes: _builtins.int = ...,
+        verdict: _builtins.str = ...,
+        lacks_rule: _builtins.bool = ...,
+        late_answer: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["destination", b"destination", "service", b"service", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "connections", b"connections", "destination", b"destination", "direction", b"direction", "protocol", b"protocol", "reasons", b"reasons", "service", b"service", "source", b"source", "state", b"state", "time", b"time", "time_unix_s", b"time_unix_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "connections", b"connections", "destination", b"destination", "direction", b"direction", "lacks_rule", b"lacks_rule", "late_answer", b"late_answer", "protocol", b"protocol", "reasons", b"reasons", "service", b"service", "source", b"source", "state", b"state", "time", b"time", "time_unix_s", b"time_unix_s", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1265,6 +1326,8 @@ class Record(_message.Message):
         LAST_FIELD_NUMBER: _builtins.int
         VERDICT_FIELD_NUMBER: _builtins.int
         REASONS_FIELD_NUMBER: _builtins.int
+        PARTIAL_FIELD_NUMBER: _builtins.int
+        LACKS_RULE_FIELD_NUMBER: _builtins.int
         source: _builtins.int
         """Positions in `parties`, from 0."""
         destination: _builtins.int
@@ -1287,7 +1350,13 @@ class Record(_message.Message):
         last: _builtins.str
         """The same as RFC 3339 text."""
         verdict: _builtins.str
-        """With `explain`: "allowed" or "denied". Empty: not asked, or an end is not known."""
+        """With `explain`: "allowed" or "denied". Empty: not asked, or an end is not known. It is about
+        all pods that the two workloads have now, and "denied" if that holds for any two of them.
+        """
+        partial: _builtins.bool
+        """The verdict holds only for some of the pods."""
+        lacks_rule: _builtins.bool
+        """It is denied only because no rule allows it."""
         @_builtins.property
         def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
             """One sentence for each policy decision."""
@@ -1309,10 +1378,12 @@ class Record(_message.Message):
             last: _builtins.str = ...,
             verdict: _builtins.str = ...,
             reasons: _abc.Iterable[_builtins.str] | None = ...,
+            partial: _builtins.bool = ...,
+            lacks_rule: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "blocked", b"blocked", "destination", b"destination", "direction", b"direction", "last", b"last", "last_unix_s", b"last_unix_s", "open", b"open", "port", b"port", "protocol", b"protocol", "reasons", b"reasons", "source", b"source", "unanswered", b"unanswered", "verdict", b"verdict", "via", b"via"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "blocked", b"blocked", "destination", b"destination", "direction", b"direction", "lacks_rule", b"lacks_rule", "last", b"last", "last_unix_s", b"last_unix_s", "open", b"open", "partial", b"partial", "port", b"port", "protocol", b"protocol", "reasons", b"reasons", "source", b"source", "unanswered", b"unanswered", "verdict", b"verdict", "via", b"via"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,7 +19,7 @@ from weave_npc.core.enforcement.enforcement import Enforcement
 from weave_npc.core.verdicts import explain
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
 from weave_npc.core.verdicts.staging import would_block
-from weave_npc.core.verdicts.verdict import Flow, Judgement, decide
+from weave_npc.core.verdicts.verdict import Decision, Flow, Judgement, decide
 from weave_npc.flows.blocked_counts import BlockedCounts
 from weave_npc.kernel.blocked import BlockedReader
 from weave_npc.kernel.drop_log import Drop, DropLog, Lost
@@ -52,6 +52,7 @@ class Blocked:
     is_staged: bool = False
     # The name that the source has looked up for the destination.
     domain: str = ""
+    is_late_answer: bool = False
 
     def __str__(self) -> str:
         near = f"; nearest: {self.nearest}" if self.nearest else ""
@@ -122,7 +123,7 @@ class Drops:
                 self._in_time(drop.flow, partial(self._ask_staged, drop.flow))
                 continue
             self.blocked.has_news.set()
-            blocked = self.explain(drop)
+            blocked = replace(self.explain(drop), is_late_answer=drop.seems_an_answer)
             log.info("blocked: %s", blocked)
             self._tell(blocked)
 
@@ -169,7 +170,13 @@ class Drops:
             drop.flow, drop.direction, f"{drop.direction} denied; {_NO_TIME}"
         )
 
-    def _in_time(self, flow: Flow, work: Callable[[], Blocked | None]) -> Blocked | None:
+    def verdict(self, flow: Flow) -> Decision | None:
+        """That of the present policies. None: there is no time, or it goes to a group."""
+        if is_group(flow.destination):
+            return None
+        return self._in_time(flow, partial(decide, self._world, flow))
+
+    def _in_time[T](self, flow: Flow, work: Callable[[], T]) -> T | None:
         """Does the work, unless the namespace of an end has no time left."""
         pods = (*self._world.pods_at(flow.source), *self._world.pods_at(flow.destination))
         namespaces = {pod.key.namespace for pod in pods}

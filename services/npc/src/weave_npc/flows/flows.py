@@ -139,7 +139,7 @@ class Flows:
         is_inside = self._enforcement.world.is_inside
         await names.learn([Place(e.address, e.port) for e in ends if not is_inside(e.address)])
         return [
-            replace(each, service=each.destination._replace(name=name, domain=""))
+            replace(each, service=each.destination._replace(name=name, domain="", kind=""))
             if (name := names.owner(each.destination.address))
             else each
             for each in drops
@@ -174,22 +174,29 @@ class Flows:
         left_out = watched[None] + sum(count for _, count in counts[_FOLLOWED:])
         watched.clear()
         told = ((self._drops.explain(drop), count) for drop, count in counts[:_FOLLOWED])
-        return Found([_blocked(observer, *each) for each in told], left_out)
+        return Found([self._blocked(observer, *each) for each in told], left_out)
 
     def _latest_drops(self, observer: Observer, question: Question) -> Iterator[Observed]:
         latest = {each.flow: each for each in self._drops.latest if not each.is_staged}
         for each in sorted(latest.values(), key=lambda each: each.time_s):
-            flow = _blocked(observer, each, self._drops.blocked.totals[each.flow] or 1)
+            flow = self._blocked(observer, each, self._drops.blocked.totals[each.flow] or 1)
             ends = (end.name.partition("/")[::2] for end in (flow.source, flow.destination))
             if any(question.names(PodKey(*end)) for end in ends):
                 yield flow
 
+    def _blocked(self, observer: Observer, drop: Blocked, count: int) -> Observed:
+        now = self._drops.verdict(drop.flow)
+        found = observer.blocked(drop.flow, drop.reason, drop.time_s, drop.domain, now)
+        # Only the kernel's log has the source port.
+        is_late = any(e.is_late_answer and e.flow == drop.flow for e in self._drops.latest)
+        return replace(found, amount=Amount(count), is_late_answer=is_late)
+
 
 def _counted(connections: Iterable[Alike], local: Mapping[Prefix, Pod]) -> Counter[Seen]:
-    """Without those that only pass through this node."""
+    """Without those that only pass through this node, and without trials."""
     counts: Counter[Seen] = Counter()
     for each in connections:
-        if each.flow.source in local or each.flow.destination in local:
+        if not each.is_trial and (each.flow.source in local or each.flow.destination in local):
             counts[_seen(each)] += each.count
     return counts
 
@@ -198,8 +205,3 @@ def _seen(connections: Alike) -> Seen:
     return Seen(
         connections.flow, connections.service, connections.is_cut, connections.is_unanswered
     )
-
-
-def _blocked(observer: Observer, drop: Blocked, count: int) -> Observed:
-    found = observer.blocked(drop.flow, drop.reason, drop.time_s, drop.domain)
-    return replace(found, amount=Amount(count))

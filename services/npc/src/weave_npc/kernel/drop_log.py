@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from weave_model.prefix import Prefix
 from weave_netlink import conntrack
@@ -14,6 +14,7 @@ from weave_npc.kernel.base import LOG_GROUP
 from weave_npc.kernel.expressions import PROTOCOLS
 from weave_npc.kernel.lost_rules import HELD, RESET
 from weave_npc.kernel.packet_log import PacketLog
+from weave_policy.facts import Protocol
 from weave_policy.policy import Direction
 
 _COPIED_BYTES, _GATHER_S = 96, 0.1
@@ -32,6 +33,14 @@ class Drop:
 
     direction: Direction | None
     flow: Flow
+    # 0: it is not known.
+    source_port: int = field(default=0, compare=False)
+
+    @property
+    def seems_an_answer(self) -> bool:
+        """Whether a datagram goes from a port as servers have it to a port as clients have it."""
+        has_ports = 0 < self.source_port < conntrack.FIRST_CLIENT_PORT <= self.flow.port
+        return has_ports and self.flow.protocol is Protocol.UDP
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +73,8 @@ class DropLog(PacketLog):
             elif prefix in (HELD, RESET):
                 found.append(Lost(seen, prefix == RESET))
             elif prefix in {STAGED, *Direction}:
-                found.append(Drop(None if prefix == STAGED else Direction(prefix), opened_by(seen)))
+                direction = None if prefix == STAGED else Direction(prefix)
+                found.append(Drop(direction, opened_by(seen), seen.source_port))
         return found
 
 

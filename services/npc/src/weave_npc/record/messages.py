@@ -6,28 +6,26 @@ from collections.abc import Callable, Iterator
 
 from weave.npc.v1 import npc_pb2 as pb
 from weave_npc.core.record.edges import Counts, Edge, Party
-from weave_npc.core.record.verdicts import Judge, reasons
-from weave_npc.core.verdicts.verdict import Decision
+from weave_npc.core.record.verdicts import Judge, Verdict
 from weave_npc.record.recorder import Excerpt
 from weave_runtime.rpc.messages import write_time
 
-_Row = tuple[Edge, Counts, Decision | None]
+_Row = tuple[Edge, Counts, Verdict | None]
 
 
 def fill(
     record: pb.Record,
     excerpt: Excerpt,
     judge: Judge | None,
-    former: Judge | None,
     is_cancelled: Callable[[], bool],
 ) -> None:
-    """Adds the edges. With `former`, only those about which the two judges disagree."""
+    """Adds the edges. A judge with former policies leaves out those whose verdict stays."""
     _set_times(record, excerpt.since_s, excerpt.until_s)
     for gap in excerpt.gaps:
         _set_times(record.gaps.add(), *gap)
     record.notes.extend(excerpt.period.notes)
     places: dict[Party, int] = {}
-    for edge, counts, decision in _rows(excerpt, judge, former, is_cancelled):
+    for edge, counts, verdict in _rows(excerpt, judge, is_cancelled):
         record.edges.add(
             source=places.setdefault(edge.source, len(places)),
             destination=places.setdefault(edge.destination, len(places)),
@@ -41,24 +39,25 @@ def fill(
             open=counts.open,
             last_unix_s=counts.last_s,
             last=write_time(counts.last_s),
-            verdict=decision and ("allowed" if decision.allowed else "denied"),
-            reasons=reasons(decision) if decision else (),
+            verdict=verdict and ("allowed" if verdict.allowed else "denied"),
+            reasons=verdict.reasons if verdict else (),
+            partial=verdict and verdict.is_partial,
+            lacks_rule=verdict and verdict.lacks_rule,
         )
     for party in places:
         record.parties.add(**party._asdict() | {"labels": dict(party.labels)})
 
 
 def _rows(
-    excerpt: Excerpt, judge: Judge | None, former: Judge | None, is_cancelled: Callable[[], bool]
+    excerpt: Excerpt, judge: Judge | None, is_cancelled: Callable[[], bool]
 ) -> Iterator[_Row]:
     for edge, counts in excerpt.period.ledger.edges.items():
         if is_cancelled():
             return
-        decision = judge.decide(edge) if judge else None
-        before = former.decide(edge) if former else None
+        verdict = judge.decide(edge) if judge else None
         # An edge that cannot be judged stays, so that the caller can say so.
-        if not (decision and before and decision.allowed is before.allowed):
-            yield edge, counts, decision
+        if not (verdict and verdict.is_unchanged):
+            yield edge, counts, verdict
 
 
 def _set_times(message: pb.Record | pb.Record.Gap, since_s: float, until_s: float) -> None:

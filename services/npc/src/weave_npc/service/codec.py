@@ -7,8 +7,10 @@ from weave_kubernetes.freshness import Lapse
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import Invalid
 from weave_model.prefix import Prefix
+from weave_npc.core.verdicts.explain import lacks_rule
 from weave_npc.core.verdicts.observation import End, Observed, State
 from weave_npc.core.verdicts.staged_destinations import StagedDestinations
+from weave_npc.core.verdicts.verdict import Reason
 from weave_npc.flows.drops import Blocked
 from weave_npc.service.connection_ends import Answer
 from weave_policy.policy import Policy
@@ -25,6 +27,11 @@ _STATES = {
     State.OPEN: pb.FLOW_STATE_OPEN,
     State.NEW: pb.FLOW_STATE_NEW,
     State.BLOCKED: pb.FLOW_STATE_BLOCKED,
+}
+_DENIALS = {
+    Reason.DEFAULT_DENY: pb.DENIAL_NO_RULE,
+    Reason.RULE: pb.DENIAL_DENY_RULE,
+    Reason.UNKNOWN_POD: pb.DENIAL_UNKNOWN_POD,
 }
 
 
@@ -48,7 +55,21 @@ def stale_message(lapse: Lapse | None) -> pb.GetStatusResponse.Stale | None:
 def direction_message(answer: Answer) -> pb.ExplainResponse.Direction:
     """What the policies of one end say."""
     return pb.ExplainResponse.Direction(
-        name=answer.direction, allowed=answer.allowed, text=answer.text, nearest=answer.nearest
+        name=answer.direction,
+        allowed=answer.allowed,
+        text=answer.text,
+        nearest=answer.nearest,
+        denial=None if answer.allowed else _DENIALS[answer.reason],
+    )
+
+
+def service_note(address: str) -> pb.ExplainResponse.Note:
+    """The limit of a verdict about an address that is no pod."""
+    return pb.ExplainResponse.Note(
+        text=f"this verdict ignores Services: if one has this port of {address}, also as a load "
+        "balancer or NodePort, policies judge the pod behind it",
+        advice="`weave why` finds that pod",
+        assumes_no_service=True,
     )
 
 
@@ -101,9 +122,11 @@ def flow_message(flow: Observed) -> pb.Flow:
         destination=_end_message(flow.destination),
         service=_end_message(flow.service) if flow.service else None,
         reasons=flow.reasons,
+        verdict=flow.now and ("allowed" if flow.now.allowed else "denied"),
+        lacks_rule=flow.now and lacks_rule(flow.now),
+        late_answer=flow.is_late_answer,
     )
 
 
 def _end_message(end: End) -> pb.Flow.End:
-    address = write_address(end.address)
-    return pb.Flow.End(name=end.name, address=address, port=end.port, domain=end.domain)
+    return pb.Flow.End(**end._asdict() | {"address": write_address(end.address)})

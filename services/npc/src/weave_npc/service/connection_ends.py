@@ -6,10 +6,11 @@ from dataclasses import dataclass, replace
 
 from weave_model.domain import as_domain
 from weave_model.errors import Absent, Invalid
+from weave_model.groups import is_group
 from weave_model.prefix import Family, Prefix, parse_address
 from weave_npc.core.cluster.world import World
 from weave_npc.core.verdicts import explain
-from weave_npc.core.verdicts.verdict import Flow, decide
+from weave_npc.core.verdicts.verdict import Flow, Reason, decide
 from weave_policy.facts import Pod, PodKey, Protocol
 
 OUTSIDE = "outside"
@@ -25,6 +26,7 @@ class Answer:
     allowed: bool
     text: str
     nearest: str
+    reason: Reason
 
 
 def read_flow(world: World, source: str, destination: str, protocol: str, port: int) -> Flow:
@@ -59,9 +61,17 @@ def answers(world: World, flow: Flow) -> list[Answer]:
     found = []
     for judgement in decide(world, flow).judgements:
         near = explain.nearest(world, flow, judgement)
-        text = explain.judgement_text(judgement)
-        found.append(Answer(judgement.direction, judgement.allowed, text, str(near or "")))
+        texts = explain.judgement_text(judgement), str(near or "")
+        found.append(Answer(judgement.direction, judgement.allowed, *texts, judgement.reason))
     return found
+
+
+def may_be_service(world: World, flow: Flow) -> bool:
+    """Whether a node might translate the destination, so that policies judge another one."""
+    address = flow.destination
+    is_pod = world.pods_at(address) or world.pod_space.contains(address)
+    is_named = address in _OUTSIDE.values() or is_group(address) or explain.looked_up(world, flow)
+    return bool(world.policies and flow.protocol) and not (is_pod or is_named)
 
 
 def _sent_from(world: World, address: Prefix) -> Prefix:

@@ -94,10 +94,10 @@ class Recording:
 
         async with self._answering:
             excerpt = await self._recorder.excerpt(last_s, namespaces)
-            present = Judge(world, node, world.policies.values())
+            present = world.policies.values()
             if changed is None:
-                work = partial(fill, record, excerpt, present if explain else None, None)
+                judge = Judge(world, node, present) if explain else None
             else:
-                work = partial(fill, record, excerpt, Judge(world, node, changed), present)
-            await in_thread_until_cancelled(work)
+                judge = Judge(world, node, changed, present)
+            await in_thread_until_cancelled(partial(fill, record, excerpt, judge))
         return record

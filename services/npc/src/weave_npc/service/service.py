@@ -127,6 +127,8 @@ class NpcService(NpcServicer):
             from weave_npc.service.domain_questions import dns_notes
 
             response.notes.extend(await dns_notes(self._node, flow))
+        if connection_ends.may_be_service(world, flow):
+            response.notes.insert(0, codec.service_note(response.destination_address))
         return response
 
     async def Verify(self, request: pb.VerifyRequest, context: Any) -> pb.VerifyResponse:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from weave_model.prefix import Prefix, format_address
 from weave_npc.core.cluster.world import World
 from weave_npc.core.verdicts.verdict import (
+    Decision,
     Flow,
     Judgement,
     Reason,
@@ -99,6 +100,11 @@ def judgement_text(judgement: Judgement) -> str:
             return f"{where}: with strictNodeEgress off, no NetworkPolicy keeps a pod from its node"
         case _:
             return f"{where}: {judgement.reason.value}"
+
+
+def lacks_rule(decision: Decision) -> bool:
+    """Whether a connection is denied only because no rule allows it."""
+    return {e.reason for e in decision.judgements if not e.allowed} == {Reason.DEFAULT_DENY}
 
 
 def nearest(world: World, flow: Flow, judgement: Judgement) -> NearMiss | None:

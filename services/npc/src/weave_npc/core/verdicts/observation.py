@@ -5,13 +5,14 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 from weave_model.prefix import Prefix
 from weave_npc.core.cluster.world import World
 from weave_npc.core.verdicts.explain import end_name, judgement_text, looked_up
-from weave_npc.core.verdicts.verdict import Flow, decide
-from weave_policy.facts import Pod, Protocol
+from weave_npc.core.verdicts.verdict import Decision, Flow, Reason, decide
+from weave_policy.facts import ISOLATED, OPEN, Pod, Protocol
 from weave_policy.policy import Direction
 
 
@@ -58,6 +59,10 @@ class End(NamedTuple):
     port: int
     # The name that the source has looked up for the address.
     domain: str = ""
+    # See `Flow.End` in npc.proto.
+    kind: str = ""
+    namespace: str = ""
+    object_name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +83,9 @@ class Observed:
     reasons: tuple[str, ...]
     # When it was noticed; 0 for open connections.
     time_s: float
+    # What the present policies say about blocked connections. None: it is not known.
+    now: Decision | None = None
+    is_late_answer: bool = False
 
 
 class Observer:
@@ -105,12 +113,19 @@ class Observer:
             each.direction is Direction.INGRESS and not each.allowed for each in decision.judgements
         )
         now = State.BLOCKED if seen.is_cut or (is_denied_there and seen.is_unanswered) else state
-        return self._observed(seen, now, amount, reasons, time_s)
+        found = self._observed(seen, now, amount, reasons, time_s)
+        return replace(found, now=decision) if now is State.BLOCKED else found
 
-    def blocked(self, flow: Flow, reason: str, time_s: float, domain: str = "") -> Observed:
+    def blocked(
+        self, flow: Flow, reason: str, time_s: float, domain: str, now: Decision | None
+    ) -> Observed:
         """A connection whose first packet was dropped. Its destination had this name then."""
-        found = self._observed(Seen(flow), State.BLOCKED, Amount(1), (reason,), time_s)
-        return replace(found, destination=found.destination._replace(domain=domain))
+        # The packet may not have got as far as a Deny rule of the other end.
+        denials = (each for each in (now.judgements if now else ()) if not each.allowed)
+        rules = (judgement_text(e) for e in denials if e.reason is not Reason.DEFAULT_DENY)
+        reasons = tuple(dict.fromkeys((reason, *rules)))
+        found = self._observed(Seen(flow), State.BLOCKED, Amount(1), reasons, time_s)
+        return replace(found, now=now, destination=found.destination._replace(domain=domain))
 
     def _deciding(self, flow: Flow) -> Mapping[Prefix, Pod]:
         """The pods whose policies count. A source on another node has passed its policies there."""
@@ -142,7 +157,16 @@ class Observer:
         )
 
     def _end(self, address: Prefix, port: int, domain: str = "") -> End:
-        return End(end_name(self._world, address), address, port, domain)
+        world = self._world
+        end = partial(End, end_name(world, address), address, port, domain)
+        if pods := world.pods_at(address):
+            namespace, name, _ = pods[0].key
+            # The name of a pod without an object ends with its uid.
+            is_known = namespace not in (ISOLATED, OPEN)
+            return end("pod", namespace, name.partition(" ")[0]) if is_known else end("unknown")
+        if node := next((each for each in world.nodes.values() if each.has(address)), None):
+            return end("node", "", node.name)
+        return end("unknown" if world.pod_space.contains(address) else "outside")
 
     def _service_end(self, place: Place) -> End:
         # A host port is at the address of a node.
