@@ -27,7 +27,7 @@ from weave_client import Party
 WEB, DB = pod("web"), pod("db")
 LINK_LOCAL, CLUSTER_IP = "169.254.20.10", "10.96.0.10"
 NO_RULE = "egress denied: NetworkPolicy shop/deny selects the source, and no rule allows it"
-DENIED = {"is_allowed": False, "reasons": (NO_RULE,), "direction": "egress"}
+DENIED = {"is_allowed": False, "reasons": (NO_RULE,), "direction": "egress", "lacks_rule": True}
 
 
 @pytest.fixture
@@ -107,7 +107,7 @@ def test_api_server_on_the_own_node_keeps_working_after_an_upgrade(facts):
     "call",
     [
         edge(WEB, N2, 6443, **DENIED),
-        edge(WEB, N1, 6443, **DENIED | {"reasons": ("egress denied by rule 1 of X",)}),
+        edge(WEB, N1, 6443, **DENIED | {"lacks_rule": False}),
     ],
 )
 def test_api_server_stays_closed_if_a_policy_has_always_decided_that(facts, call):

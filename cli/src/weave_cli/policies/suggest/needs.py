@@ -10,7 +10,6 @@ from typing import NamedTuple
 from weave_cli.console.failure import Unusable
 from weave_cli.policies.record.facts import Facts, Port, Running, Service
 from weave_cli.policies.record.joining import NODE, OTHER, OUTSIDE, POD, Joined, Link
-from weave_cli.policies.record.offers import lacks_rule
 from weave_cli.policies.suggest.policies import EGRESS, INGRESS, Block, End, Policies, is_within
 from weave_cli.policies.suggest.selectors import Selector
 from weave_cli.policies.suggest.workloads import SERVICE_LB, Workloads
@@ -133,7 +132,7 @@ class Advisor:
 
         Without `strictNodeEgress` it has passed them, as long as its pod ran on that node.
         """
-        is_denied = link.is_allowed is False and lacks_rule(link.reasons)
+        is_denied = link.is_allowed is False and link.lacks_rule
         return is_denied and link.is_to_own_node and self._is_api(link)
 
     def links(self, own: Workload, direction: str) -> Sequence[Link]:
