@@ -357,11 +357,11 @@ def test_why_names_the_address_to_allow_behind_a_service(pods: FakeNode, weave: 
 @pytest.mark.parametrize(
     ("destination", "denial", "line"),
     [
-        ("shop/db", ": no rule allows it", "shop/web shop/db 80"),
-        ("192.0.2.9", ": no rule allows it", "shop/web 192.0.2.9 80"),
-        (SERVICE, ": no rule allows it", "shop/web shop/db 8080"),
-        ("outside", ": no rule allows it", ""),
-        ("shop/db", " by rule 1 of ClusterNetworkPolicy admin", ""),
+        ("shop/db", npc_pb2.DENIAL_NO_RULE, "shop/web shop/db 80"),
+        ("192.0.2.9", npc_pb2.DENIAL_NO_RULE, "shop/web 192.0.2.9 80"),
+        (SERVICE, npc_pb2.DENIAL_NO_RULE, "shop/web shop/db 8080"),
+        ("outside", npc_pb2.DENIAL_NO_RULE, ""),
+        ("shop/db", npc_pb2.DENIAL_DENY_RULE, ""),
     ],
 )
 def test_why_prints_the_command_for_a_missing_rule(pods, weave, destination, denial, line):
@@ -373,7 +373,7 @@ def test_why_prints_the_command_for_a_missing_rule(pods, weave, destination, den
     told.destination_address = {"shop/db": DB, "outside": "198.51.100.1"}.get(
         destination, destination
     )
-    told.directions.add(name="egress", text=f"egress denied{denial}")
+    told.directions.add(name="egress", text="egress denied", denial=denial)
 
     done = weave("why", "shop/web", destination, "80")
 

@@ -127,7 +127,7 @@ def test_why_believes_a_policy_only_as_far_as_the_kernel_agrees(pods, weave, rep
     pods.answers["npc", "Explain"] = npc_pb2.ExplainResponse(
         source_address=WEB, destination_address=REMOTE, directions=[denied]
     )
-    traced(pods, reply)
+    traced(pods, reply, sent=packet(Packet.END_LEFT) if reply == ACCEPTED else Packet())
 
     done = weave("why", "shop/web", REMOTE, "80")
 
@@ -178,7 +178,7 @@ def test_why_says_where_the_connection_of_a_pod_ends(
 
 def test_why_notices_that_only_small_packets_arrive(pods: FakeNode, weave: Weave) -> None:
     pods.answers["router", "TraceConnection"] = lambda request: Response(
-        reply=SILENT if request.size else ACCEPTED
+        reply=SILENT if request.size else ACCEPTED, sent=packet(Packet.END_LEFT)
     )
 
     done = weave("why", "shop/web", REMOTE, "80")
@@ -193,7 +193,7 @@ def test_why_sends_packets_as_large_as_the_pod_does(
 ) -> None:
     pods.answers["router", "ListAttachments"].items[1].attachment.mtu = 1300
     pods.answers["router", "TraceConnection"] = lambda request: Response(
-        reply=SILENT if request.size > largest else ACCEPTED
+        reply=SILENT if request.size > largest else ACCEPTED, sent=packet(Packet.END_LEFT)
     )
 
     done = weave("why", "shop/web", REMOTE, "80")
@@ -230,6 +230,7 @@ def test_live_connection_that_works_outweighs_other_signs(pods: FakeNode, weave:
     pods.answers["router", "GetStatus"].problems.add(
         kind="forward-blocked", text="chain ip wall f refuses packets of pods", stops_pods=True
     )
+    pods.answers["router", "Inspect"].listeners.add(protocol="TCP", address="0.0.0.0", port=80)
     traced(pods, ACCEPTED, sent=packet(Packet.END_LEFT))
 
     done = weave("why", "--live", "shop/web", "shop/db", "80")
@@ -257,3 +258,14 @@ def test_connection_is_lost_between_the_nodes(
 
     assert "fails: the packet leaves this node through eth0, but does not reach n2" in done.out
     assert ("accept   inet weave guard" in done.out) == bool(options)
+
+
+def test_name_stands_for_the_newest_sandbox(pods: FakeNode, weave: Weave) -> None:
+    new = item("db", "10.32.0.9")
+    new.attachment.key.container_id, new.attachment.generation = "second", 2
+    pods.answers["router", "ListAttachments"].items.append(new)
+
+    out = weave("why", "shop/web", "shop/db", "80").out
+
+    assert out.startswith("TCP 80 from shop/web (10.32.0.2) to shop/db (10.32.0.9)")
+    assert f"the newest sandbox of shop/db; an older one still has {DB}" in out

@@ -112,15 +112,15 @@ def test_path_without_a_router_has_a_remedy(refusal, words):
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("denial", "words"),
     [
-        ("ingress denied by rule 1 of ClusterNetworkPolicy a", "Change that rule"),
-        ("ingress denied by rule 1 of X, because no pod is known at the source yet", "try again"),
-        ("ingress denied: NetworkPolicy a selects the destination", "Add a policy"),
+        ("DENIAL_DENY_RULE", "Change that rule"),
+        ("DENIAL_UNKNOWN_POD", "try again"),
+        ("DENIAL_NO_RULE", "Add a policy"),
     ],
 )
-def test_deny_rule_is_not_mended_by_another_policy(text, words):
-    policies = ExplainResponse(directions=[{"name": "ingress", "text": text}])
+def test_deny_rule_is_not_mended_by_another_policy(denial, words):
+    policies = ExplainResponse(directions=[{"name": "ingress", "denial": denial}])
 
     assert words in advice(way.policies(case_of(policies=policies)))
 

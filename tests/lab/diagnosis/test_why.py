@@ -124,7 +124,7 @@ def blames_nothing(stage: Stage, variation: Variation) -> None:
         status, text = made.why_names(stage.lab.node(variation.asked), variation.shown)
 
     assert "STOP" not in text, text
-    assert "\n?" not in text, text
+    assert text.count("\n?") == variation.doubts, text
     assert text.count("\nnote ") <= variation.notes, text
     assert variation.shown in text, text
     assert "No fault was found" in text

@@ -37,4 +37,6 @@ class Variation:
     shown: str = ""
     # How many lines may point out something that does not stop this connection.
     notes: int = 0
+    # The steps that only a proxy knows about.
+    doubts: int = 0
     only: tuple[str, ...] = ()

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from weave.npc.v1.npc_pb2 import DENIAL_NO_RULE
 from weave_cli.diagnosis.why import way
-from weave_cli.diagnosis.why.facts import Case, End, Place
+from weave_cli.diagnosis.why.facts import Case, End, Place, nickname
 from weave_cli.diagnosis.why.steps import Step
 from weave_cli.policies.record import words
 from weave_cli.policies.record.joining import NODE, OUTSIDE, POD, UNKNOWN
-from weave_cli.policies.record.offers import lacks_rule
 from weave_client import Party
 
 
@@ -20,17 +20,19 @@ def lines(case: Case, found: Sequence[Step]) -> Iterator[str]:
         return
     if case.masqueraded_as or way.may_be_service(case):
         return
-    ends = _party(case.source), _party(case.destination, case.domain.domain if case.domain else "")
+    domain = case.domain.domain if case.domain else ""
+    ends = _party(case, case.source), _party(case, case.destination, domain)
     command = words.allow_command(*ends, case.protocol, case.port)
-    if command and lacks_rule([each.text for each in case.policies.directions]):
+    denials = {each.denial for each in case.policies.directions if not each.allowed}
+    if command and denials == {DENIAL_NO_RULE}:
         yield "To print the rules that allow it:"
         yield f"  {command}"
 
 
-def _party(end: End, domain: str = "") -> Party:
+def _party(case: Case, end: End, domain: str = "") -> Party:
     if end.place is Place.OUTSIDE:
         return Party(OUTSIDE, address="" if end.is_example else end.bare, domain=domain)
     if end.place in (Place.NODE, Place.REMOTE_NODE):
-        return Party(NODE, name=end.name.removeprefix("node "))
+        return Party(NODE, name=nickname(case.answers, end.peer))
     namespace, _, name = end.name.partition("/")
     return Party(POD, namespace, name) if name else Party(UNKNOWN)

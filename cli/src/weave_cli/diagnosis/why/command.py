@@ -129,13 +129,14 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> WhyRespo
         # The failure of the connection only follows from this.
         found = [step for step in found if step.part != connection.PART]
     is_stopped = any(step.is_blocking for step in found)
+    is_open = any(step.result is Result.OPEN for step in found)
     if case.is_proven and case.denied and _is_one_destination(case):
         verdict = WhyResponse.VERDICT_NOT_ENFORCED
         lines = [
             "The connection works, although a network policy denies it.",
             "A node does not enforce its policies: run `weave status` on both nodes.",
         ]
-    elif case.is_proven and not is_stopped:
+    elif case.is_proven and not (is_stopped or is_open):
         verdict, lines = WhyResponse.VERDICT_WORKS, ["No fault was found: the connection works."]
     else:
         verdict = WhyResponse.VERDICT_FAILS if is_stopped else WhyResponse.VERDICT_NO_FAULT_FOUND
@@ -155,7 +156,8 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> WhyRespo
 def _is_one_destination(case: Case) -> bool:
     """A Service may lead the next connection to a pod with other policies."""
     asked = case.translation
-    return asked is None or (not asked.problem and asked.end.address == case.destination.address)
+    is_same = asked is None or (not asked.problem and asked.end.address == case.destination.address)
+    return is_same and not case.reached
 
 
 def steps(case: Case, question: str) -> Iterator[Step]:

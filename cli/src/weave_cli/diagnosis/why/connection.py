@@ -12,8 +12,7 @@ from weave_cli.diagnosis.egress import name_of
 from weave_cli.diagnosis.why import egress
 from weave_cli.diagnosis.why.facts import Case, Place, Trace, nickname
 from weave_cli.diagnosis.why.listener import receiving
-from weave_cli.diagnosis.why.steps import Step, passes, stops, unclear
-from weave_model.prefix import Prefix
+from weave_cli.diagnosis.why.steps import Step, hidden, passes, stops, unclear
 
 Packet = pb.TracedPacket
 Response = pb.TraceConnectionResponse
@@ -39,7 +38,7 @@ def ends_there(case: Case) -> bool:
         and case.destination.place is Place.REMOTE_POD
         and not trace.is_proof
         and trace.response.sent.end == Packet.END_LEFT
-        and not _is_diverted(case, trace.response.sent)
+        and not case.reached
     )
 
 
@@ -93,12 +92,20 @@ def steps(case: Case) -> Iterator[Step]:
     trace = case.trace
     if trace is None:
         return
+    if trace.has_proxy:
+        text = f"a proxy in {case.source} takes its connections, and what it does is unknown"
+        yield hidden(PART, text, "Look at the log of the proxy")
+        if not (trace.response.sent.end or trace.problem):
+            # Rules in the pod may let only the proxy out.
+            return
     if trace.problem:
         yield unclear(PART, f"no connection could be tried: {trace.problem}")
         return
-    if trace.response.reply == Response.REPLY_ACCEPTED:
+    if trace.is_accepted:
+        sent = trace.response.sent
+        target = f"port {sent.port} of {sent.destination}" if case.reached else case.target
         answers = "accepts a connection of" if case.protocol else "answers a ping of"
-        text = f"{case.target} {answers} {case.source}"
+        text = f"{target} {answers} {case.source}{' without the proxy' * trace.has_proxy}"
         yield passes(PART, text)
         if _misses_tunnel(case):
             text = f"{case.destination} is behind NAT, but {_gone(trace.response.sent)}"
@@ -121,7 +128,7 @@ def _elsewhere(case: Case, response: Response) -> Step | None:
     sent = response.sent
     is_stopped = sent.end in (Packet.END_DROPPED, Packet.END_LOST)
     has_no_pod = any(chain.name == _NO_POD for chain in sent.chains)
-    if not _is_diverted(case, sent) or (is_stopped and not has_no_pod):
+    if not case.reached or (is_stopped and not has_no_pod):
         return None
     answer = {
         Response.REPLY_REFUSED: "which refuses it",
@@ -131,14 +138,6 @@ def _elsewhere(case: Case, response: Response) -> Step | None:
     text = f"a rule of this node sends the connection of {case.source} to {there}, {answer}"
     advice = f"Find out why: `weave why {case.source.bare} {sent.destination} {sent.port}`"
     return stops(PART, text, advice)
-
-
-def _is_diverted(case: Case, sent: Packet) -> bool:
-    """Whether the packet went to another destination than the one that was examined."""
-    if not sent.destination:
-        return False
-    address = Prefix.parse(sent.destination)
-    return (address, sent.port) != (case.destination.address, case.port)
 
 
 def fault(packet: Packet, node: str, what: str) -> Step | None:

@@ -23,7 +23,8 @@ def named(end: End, told: npc_pb2.ExplainResponse) -> End:
 def steps(case: Case) -> Iterator[Step]:
     """What npc knows about the lookup."""
     told = case.domain or case.policies
-    for note in told.notes if told else ():
+    # This command follows Services itself.
+    for note in (each for each in (told.notes if told else ()) if not each.assumes_no_service):
         yield Step(_PART, Result.STOPS if note.stops else Result.NOTE, note.text, note.advice)
     if case.domain and not case.domain.destination_address:
         text = (

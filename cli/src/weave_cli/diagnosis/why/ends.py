@@ -33,8 +33,23 @@ class Ends:
                 return [Prefix.parse(word)]
             if found := self._node_addresses(word):
                 return found
-        named = (pod for pod in self._pods if word and name_of(pod) == word)
+        named = self._named(word)
         return [Prefix.parse(text) for pod in named for text in pod.attachment.addresses]
+
+    def remark(self, word: str) -> str:
+        """Says which sandbox a name stands for. Empty: it has at most one."""
+        named = self._named(word)
+        container = named[0].attachment.key.container_id if named else ""
+        older = (e.attachment for e in named if e.attachment.key.container_id != container)
+        others = ", ".join(text.partition("/")[0] for each in older for text in each.addresses)
+        return others and f"this is the newest sandbox of {word}; an older one still has {others}"
+
+    def _named(self, word: str) -> list[Item]:
+        """The interfaces of a pod. Those of its newest sandbox come first, in their order."""
+        named = [pod for pod in self._pods if word and name_of(pod) == word]
+        newest = max(named, key=lambda e: (e.sandbox_exists, e.attachment.generation), default=None)
+        container = newest.attachment.key.container_id if newest else ""
+        return sorted(named, key=lambda each: each.attachment.key.container_id != container)
 
     def find(self, address: Prefix) -> End:
         """The pod or node with this address."""

@@ -101,10 +101,19 @@ class Trace:
     problem: str = ""
     # What the node of the destination has seen. None: it was not asked, or has not traced.
     far: inspection_pb2.InspectionAnswer | None = None
+    # A proxy in the source has accepted the connection. `response` is that of one past it.
+    has_proxy: bool = False
+    # The pod's route leads to the pod itself or to another network, so the node sees no packet.
+    avoids_node: bool = False
 
     @property
     def is_proof(self) -> bool:
-        """Whether the connection of the user works."""
+        """Whether the packet has reached the destination, and that has accepted it."""
+        return self.is_accepted and (bool(self.response.sent.end) or self.avoids_node)
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether anything has accepted the connection, perhaps in the source itself."""
         return self.response.reply == router_pb2.TraceConnectionResponse.REPLY_ACCEPTED
 
 
@@ -156,6 +165,8 @@ class Case:
     is_offline: bool = False
     # Then: where the kernel sends packets to the other node.
     hop: Hop | None = None
+    # What the user should know about the choice of the ends.
+    remarks: tuple[str, ...] = ()
     # What npc says about the domain name that the user gave as the destination.
     domain: npc_pb2.ExplainResponse | None = None
 
@@ -168,6 +179,13 @@ class Case:
     def is_proven(self) -> bool:
         """Whether the connection was tried, and works."""
         return self.trace is not None and self.trace.is_proof
+
+    @property
+    def reached(self) -> tuple[Prefix, int] | None:
+        """Where the traced packet went, if that is not the examined destination."""
+        sent = self.trace.response.sent if self.trace else None
+        found = (Prefix.parse(sent.destination), sent.port) if sent and sent.destination else None
+        return None if found == (self.destination.address, self.port) else found
 
     @property
     def denied(self) -> set[str]:

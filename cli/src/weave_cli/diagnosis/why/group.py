@@ -115,5 +115,5 @@ def _policies(node: Node, case: Case, member: End | None) -> Iterator[Step]:
     for each in answer.directions:
         if each.name == ("ingress" if member else "egress"):
             text = f"{member or case.source}: {each.text}"
-            remedy = remedies.of_policy(each.text, advice)
+            remedy = remedies.of_policy(each.denial, advice)
             yield passes("policies", text) if each.allowed else stops("policies", text, remedy)

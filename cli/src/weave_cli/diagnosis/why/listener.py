@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.diagnosis.why.facts import Case, End, Sandbox
-from weave_cli.diagnosis.why.steps import Step, passes, stops, unclear
+from weave_cli.diagnosis.why.steps import Step, hidden, passes, stops, stops_some, unclear
 from weave_cli.diagnosis.why.trial import Trial
 from weave_model.prefix import Family, Prefix
 
@@ -35,10 +35,13 @@ def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
     on_port = [each for each in same if each.port == case.port]
     if sockets := receiving(case, sandbox):
         yield _listening(case, pod, sockets, chains)
-    elif case.trial is Trial.ACCEPTED:
-        yield passes(_PART, f"a rule in {pod} leads {case.traffic} to another program")
     elif view.incomplete:
         yield unclear(_PART, f"{pod} has more sockets than the router reads")
+    elif case.trial is Trial.ACCEPTED:
+        where = _listed(each.address for each in on_port)
+        own = f"the program only listens on {where}" if where else "nothing listens on that port"
+        text = f"a rule in {pod} leads {case.traffic} to another program, and {own}"
+        yield hidden(_PART, text, "If that is a proxy, check that it reaches the program")
     elif chains and case.trial is not Trial.REFUSED:
         # Its rules may redirect the packets to another port.
         yield unclear(_PART, f"nothing listens on {case.traffic} in {pod}")
@@ -65,7 +68,7 @@ def _listening(case: Case, pod: End, sockets: Sequence[Listener], chains: str) -
     if all(each.waiting > each.backlog for each in sockets):
         waiting = sum(each.waiting for each in sockets)
         text = f"the program on {case.traffic} of {pod} accepts no connections: {waiting} wait"
-        return stops(_PART, text, "Look at the program: it hangs, or it is too slow")
+        return stops_some(_PART, text, "Look at the program: it hangs, or it is too slow")
     if case.trial in (Trial.NONE, Trial.ACCEPTED):
         return passes(_PART, f"{pod} listens on {case.traffic}")
     text = f"{pod} listens on {case.traffic}, but {case.trial.value}"

@@ -79,16 +79,17 @@ def read(
         gateway_mac=ends.gateway_mac,
         outdated=old,
         domain=domain,
+        remarks=tuple(filter(None, map(ends.remark, words))),
     )
     if not case.is_here:
         return case
     case = _with_sandboxes(node, case)
     trace = tracing.follow(node, case) if is_live else tracing.attempt(node, case)
-    case = _after_masquerade(node, ends, replace(case, trace=trace))
+    case = _after_masquerade(node, ends, _as_reached(node, ends, replace(case, trace=trace)))
     if trace and trace.is_proof:
         lost_size = tracing.lost_size(node, case)
         return replace(case, trial=Trial.ACCEPTED, lost_size=lost_size)
-    return replace(case, trial=_trial(case))
+    return replace(case, trial=_trial(node, case))
 
 
 def on_other_nodes(
@@ -116,6 +117,19 @@ def on_other_nodes(
         others = "an address, a container, a node or 'outside'"
         raise Unusable(f"{pod!r} is neither namespace/pod nor {others}{reason}")
     raise Unusable(f"found no pod {pod}{reason}: check its name, or use its address")
+
+
+def _as_reached(node: Node, ends: Ends, case: Case) -> Case:
+    """Turns to the pod behind a Service that has accepted the connection, unless a policy is known
+    to deny another one."""
+    if not (case.is_proven and case.reached and case.translation) or case.denied:
+        return case
+    pod, port = ends.find(case.reached[0]), case.reached[1]
+    asked = case.source.bare, pod.bare
+    policies, problem = _policies(node, case.answers, asked, case.protocol, port)
+    translation = replace(case.translation, pod=pod, pod_port=port)
+    case = replace(case, destination=pod, port=port, translation=translation)
+    return _with_sandboxes(node, replace(case, policies=policies, policy_problem=problem))
 
 
 def _after_masquerade(node: Node, ends: Ends, case: Case) -> Case:
@@ -203,17 +217,20 @@ def _examined(
     return end if told.is_used else replace(end, place=Place.UNUSED), None, told
 
 
-def _trial(case: Case) -> Trial:
+def _trial(node: Node, case: Case) -> Trial:
     """Connects to the destination. Pods that are hidden from their node cannot answer."""
     router, sandbox = case.answers.router, case.destination_sandbox
     if case.protocol != "TCP" or sandbox is None or router is None or not router.exposed:
         return Trial.NONE
     if case.destination.place is Place.POD:
-        return trial.connect(case.destination.bare, case.port)
+        if sandbox.view and not sandbox.view.HasField("first"):
+            # The router is down, and this command may neither enter the pod nor trace.
+            return trial.connect(case.destination.bare, case.port)
+        return tracing.from_node(node, case)
     if receiving(case, sandbox):
         return Trial.NONE
     # Policies may keep this node from a pod of another one, so only an answer says something.
-    found = trial.connect(case.destination.bare, case.port)
+    found = tracing.from_node(node, case)
     return found if found is Trial.ACCEPTED else Trial.NONE
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from weave.npc.v1 import npc_pb2
 from weave_cli.diagnosis.why.facts import Case, End, Place
 from weave_client import Cause, Path
 from weave_model import nat_remedies
@@ -79,11 +80,11 @@ def of_wrong_route(case: Case, destination: End, end: End | None = None) -> str:
     )
 
 
-def of_policy(verdict: str, otherwise: str) -> str:
-    """`verdict` is the sentence of npc. `otherwise` is for a connection that no rule allows."""
-    if "no pod is known" in verdict:
+def of_policy(denial: npc_pb2.Denial.ValueType, otherwise: str) -> str:
+    """`otherwise` is for a connection that no rule allows."""
+    if denial == npc_pb2.DENIAL_UNKNOWN_POD:
         return "If that pod has just started, try again. Otherwise change that rule"
-    if " denied by rule " in verdict:
+    if denial == npc_pb2.DENIAL_DENY_RULE:
         return (
             "Change that rule, or put an Accept rule before it."
             " No NetworkPolicy overrides the Admin tier"

@@ -51,6 +51,11 @@ def stops_some(part: str, text: str, advice: str) -> Step:
     return Step(part, Result.STOPS, text, advice, is_partial=True)
 
 
+def hidden(part: str, text: str, advice: str) -> Step:
+    """A proxy decides, so a connection that is accepted proves nothing about this step."""
+    return Step(part, Result.OPEN, text, advice, is_partial=True)
+
+
 def unclear(part: str, text: str, advice: str = "") -> Step:
     """The facts do not show whether the packet passes."""
     return Step(part, Result.OPEN, text, advice)

@@ -11,6 +11,7 @@ from weave.router.v1 import router_pb2 as pb
 from weave_cli.console.failure import Unusable
 from weave_cli.diagnosis.why import far, masquerade
 from weave_cli.diagnosis.why.facts import Case, Place, Trace
+from weave_cli.diagnosis.why.trial import Trial
 from weave_client import Node, ServiceError, errors_of
 
 # The router waits for its turn and for the answer.
@@ -23,6 +24,7 @@ _PING = "ICMP"
 # Of large packets. Any network loses some packets.
 _TRIES = 3
 Response = pb.TraceConnectionResponse
+_TRIALS = {Response.REPLY_ACCEPTED: Trial.ACCEPTED, Response.REPLY_REFUSED: Trial.REFUSED}
 
 
 def attempt(node: Node, case: Case) -> Trace | None:
@@ -32,11 +34,18 @@ def attempt(node: Node, case: Case) -> Trace | None:
     request = _request(case)
     # An empty datagram does not tell a program that it is only a test.
     request.withheld = case.protocol == "UDP"
-    trace = _connect(node, request)
+    trace = _past_proxy(node, case, request)
     # Only a connection shows which source the policies behind a Service see.
     shows_source = case.denied == {"ingress"} and masquerade.is_possible(case)
     # A failure adds nothing to the decision of a policy.
     return trace if trace.is_proof or shows_source or not case.denied else None
+
+
+def from_node(node: Node, case: Case) -> Trial:
+    """Connects from this node to the destination."""
+    address, port = case.destination.bare, case.port
+    trace = _connect(node, pb.TraceConnectionRequest(address=address, protocol="TCP", port=port))
+    return Trial.NONE if trace.problem else _TRIALS.get(trace.response.reply, Trial.SILENT)
 
 
 def lost_size(node: Node, case: Case) -> int:
@@ -71,10 +80,10 @@ def follow(node: Node, case: Case) -> Trace:
     request = _request(case, ports.source_port)
     is_between_nodes = source.place is Place.POD and destination.place is Place.REMOTE_POD
     if not is_between_nodes or case.is_far_router_down:
-        return _connect(node, request)
+        return _past_proxy(node, case, request)
     with far.watch(node, destination, source, ports) as result:
         began = time.monotonic()
-        trace = _connect(node, request)
+        trace = _past_proxy(node, case, request)
         # If this router had to wait, the other trace may have ended before the connection began.
         is_seen = time.monotonic() - began < _SEEN_S
         return replace(trace, far=result() if is_seen else None)
@@ -93,6 +102,21 @@ def _request(case: Case, source_port: int = 0) -> pb.TraceConnectionRequest:
         port=asked.port if asked else case.port,
         source_port=source_port,
     )
+
+
+def _past_proxy(node: Node, case: Case, request: pb.TraceConnectionRequest) -> Trace:
+    """Connects. If the answer has not passed the node, it connects again without a proxy."""
+    first = _connect(node, request)
+    view, item = case.source_sandbox and case.source_sandbox.view, case.source.item
+    if not (first.is_accepted and item) or first.response.sent.end:
+        return first
+    own = item.attachment.key.interface
+    request.interface = (view.first.interface if view else "") or own
+    if request.address == case.source.bare:
+        return replace(first, avoids_node=True)
+    second, avoids_node = _connect(node, request), request.interface != own
+    has_proxy = not (avoids_node and second.is_accepted)
+    return replace(second, has_proxy=has_proxy, avoids_node=avoids_node)
 
 
 def _connect(node: Node, request: pb.TraceConnectionRequest) -> Trace:

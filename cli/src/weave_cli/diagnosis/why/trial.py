@@ -23,7 +23,7 @@ class Trial(enum.Enum):
 
 
 def connect(address: str, port: int) -> Trial:
-    """Opens a connection and closes it at once."""
+    """Opens a connection without the router, and closes it at once. npc records it."""
     try:
         with socket.create_connection((address, port), _ANSWER_S):
             return Trial.ACCEPTED

@@ -22,6 +22,7 @@ _ONLY_REMOTE = ("tunnel-", "not-encrypted")
 
 def addresses(case: Case) -> Iterator[Step]:
     """Whether each address exists, and whether its node has an address of its own."""
+    yield from (Step("address", Result.NOTE, each) for each in case.remarks)
     for end in case.ends:
         if end.place is Place.REMOTE_POD and (claim := _claimed_address(case, end.peer)):
             yield stops("address", claim, "Give each node an underlay address of its own")
@@ -61,6 +62,9 @@ def policies(case: Case) -> Iterator[Step]:
             yield passes("policies", each.text)
         elif doubt := _unenforced(case, each.name):
             yield unclear("policies", f"{each.text}, but the kernel may lack this policy: {doubt}")
+        elif case.is_proven and case.reached:
+            advice = "Another pod behind the Service has accepted one. Allow it for all of them"
+            yield stops_some("policies", each.text, advice)
         elif may_be_service(case):
             # Policies see the address behind a Service.
             advice = f"If {case.destination} is a Service, ask for a pod behind it"
@@ -70,7 +74,7 @@ def policies(case: Case) -> Iterator[Step]:
             advice = nearest or "Add a policy that allows the connection"
             if each.name == "egress":
                 advice = _behind_service(case, nearest) or advice
-            yield stops("policies", each.text, remedies.of_policy(each.text, advice))
+            yield stops("policies", each.text, remedies.of_policy(each.denial, advice))
 
 
 def _behind_service(case: Case, nearest: str) -> str:
