@@ -35,6 +35,7 @@ SERVICE = {
 
 def blocked(source, destination, port=80, protocol="TCP", **fields):
     fields = {"blocked": 1, "is_allowed": False, "reasons": (DENIED,)} | fields
+    fields.setdefault("lacks_rule", fields["reasons"] == (DENIED,))
     return Edge(source, destination, "local", protocol, port, NOW, **fields)
 
 
@@ -83,6 +84,31 @@ def test_canary_that_is_still_denied_is_not_excused_by_the_other_pods():
     canary = replace(WEB, labels={"app": "canary"})
 
     assert excuses(replace(blocked(canary, DB), last=NOW - HOUR), passed(WEB, DB)) == [""]
+
+
+def test_datagram_back_to_a_port_of_a_client_is_a_late_answer():
+    late, question = blocked(DB, WEB, 34753, "UDP"), passed(WEB, DB, 53, protocol="UDP")
+
+    assert (excuses(late, question), excuses(late)) == ([blame.LATE_ANSWER, ""], [""])
+
+
+def test_verdict_for_some_pods_says_so_and_breaks_a_dry_run():
+    some = passed(WEB, DB, is_allowed=False, is_partial=True, reasons=(DENIED,))
+    gaining = blocked(replace(WEB, labels={}), DB, is_allowed=True, reasons=())
+    losing = replace(some, is_partial=False, last=NOW - HOUR)
+
+    for joined in (join([record(some)]), join([record(gaining, losing)])):
+        [link], lines = joined.links, list(listing.outcomes(joined, 9))
+        assert (link.is_allowed, link.is_partial) == (None, True)
+        assert lines[0].startswith("this would have blocked up to 1 connection from shop/web")
+        assert lines[1:] == [f"    then: for some pods: {DENIED}"]
+
+
+def test_time_of_a_call_that_worked_is_not_that_of_a_blocked_one():
+    earlier = replace(blocked(WEB, DB), direction="ingress", last=NOW - HOUR)
+    records = record(earlier, passed(WEB, DB)), record(passed(WEB, DB, blocked=1))
+
+    assert [join([each]).links[0].last_blocked for each in records] == [NOW - HOUR, None]
 
 
 def test_unknown_pod_is_excused_but_not_the_sum_of_a_full_record():
@@ -202,11 +228,20 @@ def test_all_namespaces_override_one(plugin, cluster):
 
 
 def live(source, destination, address):
-    """As an agent of release 0.3.0 prints it."""
+    """As an agent prints it."""
+
+    def end(name, address, port):
+        kind = "node" if name.startswith("node ") else "pod" if name else "outside"
+        namespace, _, own = name.removeprefix("node ").rpartition("/")
+        who = {"kind": kind, "namespace": namespace, "object_name": own}
+        return {"name": name, "address": address, "port": port} | who
+
     flow = {"time": None, "state": "blocked", "connections": 1, "direction": "egress"}
-    flow |= {"protocol": "TCP", "service": None, "reasons": [DENIED]}
-    flow["source"] = {"name": source, "address": "10.32.0.2", "port": 0}
-    return flow | {"destination": {"name": destination, "address": address, "port": 80}}
+    flow |= {"protocol": "TCP", "service": None, "reasons": [DENIED], "lacks_rule": True}
+    return flow | {
+        "source": end(source, "10.32.0.2", 0),
+        "destination": end(destination, address, 80),
+    }
 
 
 LIVE = "".join(

@@ -84,7 +84,7 @@ def test_options_go_into_the_request(node: FakeNode, weave: Weave) -> None:
 def test_json_has_one_object_on_each_line(weave: Weave) -> None:
     flow = json.loads(weave("flows", "-o", "json").out)
 
-    assert flow["source"] == {"name": "shop/web", "address": "10.32.0.2", "port": 0}
+    assert flow["source"].items() >= {"name": "shop/web", "address": "10.32.0.2", "port": 0}.items()
     assert (flow["time"], flow["state"], flow["reasons"]) == (None, "open", [POLICY])
 
 
@@ -148,6 +148,9 @@ def dropped(node: FakeNode) -> npc_pb2.Flow:
     """The only flow, from shop/web to shop/db."""
     [flow] = node.answers["npc", "ListFlows"].flows
     flow.state, flow.reasons[:] = npc_pb2.FLOW_STATE_BLOCKED, [NO_RULE]
+    flow.verdict, flow.lacks_rule = "denied", True
+    for end, name in ((flow.source, "web"), (flow.destination, "db")):
+        end.kind, end.namespace, end.object_name = "pod", "shop", name
     flow.ClearField("service")
     return flow
 
@@ -160,22 +163,26 @@ def test_remedy_of_a_blocked_call_is_not_in_the_table(weave):
     assert done.err.splitlines()[1:] == ["  kubectl weave policy allow shop/web shop/db 5432"]
 
 
-@pytest.mark.usefixtures("dropped")
-def test_deny_rule_of_the_other_end_is_named_and_has_no_remedy(node, weave):
+def test_deny_rule_of_the_other_end_is_named_and_has_no_remedy(weave, dropped):
     deny = "ingress denied by rule 1 of ClusterNetworkPolicy admin"
-    node.answers["npc", "Explain"].directions[0].text = deny
+    dropped.reasons.append(deny)
+    dropped.lacks_rule = False
 
     done = weave("flows", "--dropped")
 
     assert (done.out.splitlines()[1].endswith(f"{NO_RULE}; {deny}"), done.err) == (True, "")
 
 
-@pytest.mark.parametrize("cause", ["allowed now", "no pod was known", "Service shop/db had no"])
-def test_call_that_needs_no_rule_has_its_cause_and_no_remedy(node, weave, dropped, cause):
+@pytest.mark.parametrize(
+    "cause", ["allowed now", "no pod was known", "Service shop/db had no", "late answer"]
+)
+def test_call_that_needs_no_rule_has_its_cause_and_no_remedy(weave, dropped, cause):
     if cause == "allowed now":
-        node.answers["npc", "Explain"].allowed = True
+        dropped.verdict = "allowed"
+    elif cause == "late answer":
+        dropped.late_answer = True
     elif cause == "no pod was known":
-        dropped.destination.name = ""
+        dropped.destination.name, dropped.destination.kind = "", "unknown"
     else:
         dropped.destination.CopyFrom(npc_pb2.Flow.End(address="10.96.0.7", port=80))
         dropped.service.CopyFrom(npc_pb2.Flow.End(name="shop/db", address="10.96.0.7", port=80))

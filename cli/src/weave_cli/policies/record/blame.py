@@ -7,9 +7,13 @@ from dataclasses import replace
 from weave_cli.policies.record import words
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import OUTSIDE, UNKNOWN, Joined, Link
+from weave_client import Party
 
 ALLOWED_NOW = "allowed now: a pod was starting or ending, or a policy or a label has changed"
 NO_POD = "no pod was known at the other end: it may just have started or ended"
+LATE_ANSWER = "probably a late answer: conntrack had forgotten the question, and no rule can help"
+# Linux gives clients this port or a higher one.
+_FIRST_CLIENT_PORT = 32768
 
 
 def excused(joined: Joined, facts: Facts) -> Joined:
@@ -18,7 +22,12 @@ def excused(joined: Joined, facts: Facts) -> Joined:
     inside = (link for link in joined.links if link.destination.kind != OUTSIDE)
     services = {address: address for link in inside for address in link.via}
     services |= service_names(facts)
-    links = [replace(e, excuse=_excuse(e, services)) if e.blocked else e for e in joined.links]
+    passed = (e for e in joined.links if e.protocol == "UDP" and (e.connections or e.unanswered))
+    asked = {(e.source, e.destination) for e in passed if e.port < _FIRST_CLIENT_PORT}
+    links = [
+        replace(link, excuse=_excuse(link, services, asked)) if link.blocked else link
+        for link in joined.links
+    ]
     return replace(joined, links=links)
 
 
@@ -34,9 +43,13 @@ def not_translated(service: str, protocol: str, port: int) -> str:
     return f"Service {service} had no ready pod, or no port {words.port(protocol, port)}"
 
 
-def _excuse(link: Link, services: dict[str, str]) -> str:
+def _excuse(link: Link, services: dict[str, str], asked: set[tuple[Party, Party]]) -> str:
     if link.destination.kind == OUTSIDE and link.destination.address in services:
         return not_translated(services[link.destination.address], link.protocol, link.port)
     if UNKNOWN in (link.source.kind, link.destination.kind) and link.namespaces:
         return NO_POD
-    return ALLOWED_NOW if link.is_allowed and not link.denials else ""
+    if link.is_allowed and not link.denials:
+        return ALLOWED_NOW
+    is_to_client = link.protocol == "UDP" and link.port >= _FIRST_CLIENT_PORT
+    is_late = is_to_client and not link.connections and (link.destination, link.source) in asked
+    return LATE_ANSWER if is_late else ""

@@ -19,7 +19,7 @@ from weave_cli.policies.record import words
 from weave_cli.policies.record.blame import excused
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import POD, Joined, Link, join
-from weave_cli.policies.record.offers import Offers, lacks_rule
+from weave_cli.policies.record.offers import Offers
 from weave_client import Node, Party
 from weave_model.options import parse_duration
 
@@ -115,19 +115,20 @@ def outcomes(joined: Joined, limit: int) -> Iterator[str]:
     if joined.period is None:
         return
     since = f"since {joined.period[0]:%A}, {words.moment(joined.period[0])}"
-    links = sorted(turned(joined), key=lambda each: (each.is_allowed, -each.connections))
+    links = sorted(turned(joined), key=lambda each: (bool(each.is_allowed), -each.connections))
     for link in links[:limit]:
+        some = "up to " * link.is_partial
         if link.is_allowed:
             what = f"allowed {words.counted(link.blocked, 'blocked connection')}"
         elif link.connections:
-            what = f"blocked {words.counted(link.connections, 'connection')}"
+            what = f"blocked {some}{words.counted(link.connections, 'connection')}"
         else:
-            what = f"blocked {words.counted(link.unanswered, 'unanswered attempt')}"
+            what = f"blocked {some}{words.counted(link.unanswered, 'unanswered attempt')}"
         yield text.printable(f"this would have {what} {_ends(link)} {since}")
         yield from (f"    then: {text.printable(reason)}" for reason in link.reasons)
     if len(links) > limit:
         yield f"and {len(links) - limit} more; --limit lists more"
-    if unjudged := sum(link.connections for link in joined.links if link.is_allowed is None):
+    if unjudged := sum(link.connections for link in joined.links if not link.is_judged):
         yield f"note: {words.counted(unjudged, 'connection')} with an unknown end cannot be judged"
 
 
@@ -136,7 +137,7 @@ def turned(joined: Joined) -> list[Link]:
     return [
         link
         for link in joined.links
-        if link.is_allowed is not None
+        if link.is_judged
         if (link.blocked if link.is_allowed else link.connections or link.unanswered)
     ]
 
@@ -162,7 +163,7 @@ def _has(party: Party, pod: str) -> bool:
 def _remedies(links: Sequence[Link]) -> Iterator[str]:
     offers = Offers()
     for link in sorted(links, key=lambda each: -each.blocked):
-        if not link.excuse and lacks_rule(link.denials):
+        if not link.excuse and link.denials and link.lacks_rule:
             yield from offers.lines(link.source, link.destination, link.protocol, link.port)
 
 
@@ -195,10 +196,17 @@ def _rows(
             end = Party(end.kind, address=f"{len(addresses)} addresses", domain=server)
         numbers = ((link.connections, link.blocked, link.unanswered) for link in same)
         counts = (str(sum(each) or "-") for each in zip(*numbers, strict=True))
-        last = f"{max(link.last for link in same).astimezone():%a %H:%M:%S}"
+        last = _last(same, only_blocked=only_blocked)
         said = dict.fromkeys(e for link in same for e in _causes(link, only_blocked=only_blocked))
         target = words.place(end, first.protocol, first.port)
         yield words.party(first.source), target, *counts, last, "; ".join(said) or "-"
+
+
+def _last(links: Sequence[Link], *, only_blocked: bool) -> str:
+    """The record may only know that no call was blocked after the last one of any kind."""
+    times = [(e.last_blocked or e.last) if only_blocked else e.last for e in links]
+    is_known = not only_blocked or max(times) in {link.last_blocked for link in links}
+    return f"{'' if is_known else 'by '}{max(times).astimezone():%a %H:%M:%S}"
 
 
 def _causes(link: Link, *, only_blocked: bool) -> tuple[str, ...]:

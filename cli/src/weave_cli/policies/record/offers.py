@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from weave_cli.console.text import printable
 from weave_cli.policies.record import words
@@ -15,12 +15,6 @@ from weave_client import Party
 _MOST_OF_ONE, _MOST = 10, 50
 _RANDOM = "[bcdfghjklmnpqrstvwxz2456789]"
 _REPLICA = re.compile(rf"(-{_RANDOM}{{6,10}})?-{_RANDOM}{{5}}$")
-
-
-def lacks_rule(reasons: Sequence[str]) -> bool:
-    """Whether npc's sentences say that a call is denied only because no rule allows it."""
-    denials = [each for each in reasons if each.startswith(("egress denied", "ingress denied"))]
-    return bool(denials) and all(each.endswith("no rule allows it") for each in denials)
 
 
 class Offers:
