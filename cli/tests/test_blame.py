@@ -5,17 +5,18 @@ import datetime as dt
 import json
 from dataclasses import replace
 
-import msgspec
+import grpc
 import pytest
 
+from cli.tests.messages import record_message
 from cli.tests.test_cluster import cluster, item
 from cli.tests.test_dry_run import POLICY
+from weave.npc.v1 import npc_pb2
 from weave_cli.console.failure import Unusable
-from weave_cli.policies.dry_run import Answer
 from weave_cli.policies.record import blame, listing
 from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import join
-from weave_cli.sources.kubectl import Done, Kubectl
+from weave_cli.sources.kubectl import Kubectl
 from weave_client import Edge, Party, Record
 
 __all__ = ["cluster"]
@@ -140,7 +141,7 @@ def test_connection_that_outlives_its_name_is_counted_once(still_open, total):
 
 
 @pytest.fixture
-def plugin(cluster, monkeypatch):
+def plugin(cluster, node, monkeypatch):
     """Runs a command for n1, which gives this answer."""
     api = {"endpoints": [{"addresses": ["192.0.2.2"]}], "ports": [{"port": 6443}]}
     monkeypatch.setattr(Kubectl, "run", lambda *_, **__: json.dumps(api))
@@ -150,8 +151,11 @@ def plugin(cluster, monkeypatch):
     ]
 
     def run(words, answer):
-        text = answer if isinstance(answer, str) else msgspec.json.encode(answer).decode()
-        cluster.answer = lambda _: Done(0, text, "")
+        if isinstance(answer, Record):
+            told = npc_pb2.ReadRecordResponse(record=record_message(answer))
+            node.answers["npc", "ReadRecord"] = told
+        else:
+            node.answers["npc", "DryRun"] = node.answers["npc", "ListFlows"] = answer
         status, said = cluster.run("--node=n1", *words.split())
         return status, [" ".join(e.split()) if e[0] != " " else e for e in said.splitlines()]
 
@@ -224,34 +228,29 @@ def test_table_names_the_api_server_and_leaves_probes_out(plugin):
 
 def test_all_namespaces_override_one(plugin, cluster):
     assert plugin("flows --since=1h -n shop -A", record())[0] == 0
-    assert "--namespace=" in cluster.asked[0]
+    assert npc_pb2.ReadRecordRequest.FromString(cluster.asked[0].request).namespace == ""
 
 
-def live(source, destination, address):
-    """As an agent prints it."""
-
+def live(source, destination, address, kind="outside"):
     def end(name, address, port):
-        kind = "node" if name.startswith("node ") else "pod" if name else "outside"
+        found = "node" if name.startswith("node ") else "pod" if name else kind
         namespace, _, own = name.removeprefix("node ").rpartition("/")
-        who = {"kind": kind, "namespace": namespace, "object_name": own}
+        who = {"kind": found, "namespace": namespace, "object_name": own}
         return {"name": name, "address": address, "port": port} | who
 
-    flow = {"time": None, "state": "blocked", "connections": 1, "direction": "egress"}
-    flow |= {"protocol": "TCP", "service": None, "reasons": [DENIED], "lacks_rule": True}
-    return flow | {
-        "source": end(source, "10.32.0.2", 0),
-        "destination": end(destination, address, 80),
-    }
+    flow = {"state": "FLOW_STATE_BLOCKED", "connections": 1, "direction": "egress"}
+    flow |= {"protocol": "TCP", "reasons": [DENIED], "lacks_rule": True}
+    ends = {"source": end(source, "10.32.0.2", 0), "destination": end(destination, address, 80)}
+    return npc_pb2.Flow(**flow, **ends)
 
 
-LIVE = "".join(
-    f"{json.dumps(flow)}\n"
-    for flow in (
+LIVE = npc_pb2.ListFlowsResponse(
+    flows=[
         live("shop/web-5d8f6bc7d-x2x9p", "", "10.96.0.7"),
-        live("shop/web-5d8f6bc7d-x2x9p", "", "10.32.0.9") | {"excuse": blame.NO_POD},
+        live("shop/web-5d8f6bc7d-x2x9p", "", "10.32.0.9", "unknown"),
         live("shop/web-5d8f6bc7d-x2x9p", "node n1", "192.0.2.1"),
         live("shop/web-5d8f6bc7d-k8s7q", "node n1", "192.0.2.1"),
-    )
+    ]
 )
 
 
@@ -262,18 +261,15 @@ def test_present_drops_get_the_services_of_the_cluster_and_one_remedy_for_replic
     assert lines[4].endswith(blame.NO_POD)
     assert offered(lines) == ["shop/web-5d8f6bc7d-x2x9p n1 80"]
     as_json = map(json.loads, plugin("flows --dropped -ojson", LIVE)[1])
-    assert ["excuse" in flow for flow in as_json] == [True, True, False, False]
+    assert ["excuse" in flow for flow in as_json] == [True, False, False, True]
 
 
-def test_follower_gets_each_remedy_once(plugin, monkeypatch):
-    def python(*_, on_line, **__):
-        for line in LIVE.splitlines() * 2:
-            on_line(line)
-        return Done(2, "", "it has ended")
+def test_follower_gets_each_remedy_once(plugin, node):
+    told = [[npc_pb2.WatchFlowsResponse(flows=LIVE.flows)] * 2, (grpc.StatusCode.ABORTED, "enough")]
+    node.answers["npc", "WatchFlows"] = lambda _: told.pop(0)
+    node.answers["npc", "GetStatus"] = npc_pb2.GetStatusResponse(ready=True)
 
-    monkeypatch.setattr(Kubectl, "python", python)
-
-    _, lines = plugin("flows --dropped --follow", "")
+    _, lines = plugin("flows --dropped --follow", LIVE)
 
     assert sum("shop/redis had no ready pod" in line for line in lines) == 2
     assert offered(lines) == ["shop/web-5d8f6bc7d-x2x9p n1 80"]
@@ -281,7 +277,15 @@ def test_follower_gets_each_remedy_once(plugin, monkeypatch):
 
 BREAKS = passed(WEB, DB, is_allowed=False, reasons=(DENIED,))
 GAINS = blocked(replace(WEB, labels={"app": "new"}), DB, is_allowed=True)
-IN_SHOP = "NetworkPolicy shop/db: new"
+IN_SHOP, ANYWHERE = "shop", ""
+
+
+def tried(namespace, told):
+    """The answer for a policy that selects pods of this namespace."""
+    answer = npc_pb2.DryRunResponse(record=record_message(told), denied_pairs=5)
+    answer.differences.add()
+    answer.changes.add(namespace=namespace)
+    return answer
 
 
 @pytest.fixture
@@ -300,13 +304,13 @@ def dry_run(tmp_path):
         (IN_SHOP, record(namespaces=("data",)), 2, "recording is off for shop"),
         (IN_SHOP, record(since=NOW), 2, "nothing is being recorded on n1"),
         (IN_SHOP, record(gaps=((NOW - HOUR / 2, NOW),)), 2, "nothing is being recorded on n1"),
-        ("ClusterNetworkPolicy a: new", record(namespaces=("shop",)), 2, "off for some namespaces"),
+        (ANYWHERE, record(namespaces=("shop",)), 2, "off for some namespaces"),
     ],
 )
 def test_dry_run_says_only_whether_a_recorded_call_breaks(
     plugin, dry_run, policy, told, status, said
 ):
-    found, lines = plugin(dry_run, Answer(f"{policy}\n\npairs of pods: 5 would lose", told))
+    found, lines = plugin(dry_run, tried(policy, told))
 
     assert (found, said in "\n".join(lines)) == (status, True)
     assert not any("pairs of pods" in line or "would have allowed" in line for line in lines)
@@ -314,12 +318,12 @@ def test_dry_run_says_only_whether_a_recorded_call_breaks(
 
 @pytest.mark.parametrize(("edges", "status"), [((), 2), ((BREAKS,), 1)])
 def test_dry_run_without_a_node_is_sure_only_of_a_broken_call(plugin, dry_run, edges, status):
-    found, lines = plugin(f"{dry_run} --node=n3", Answer(IN_SHOP, record(*edges)))
+    found, lines = plugin(f"{dry_run} --node=n3", tried(IN_SHOP, record(*edges)))
 
     assert (found, lines[-1]) == (status, "  no record came from n3")
 
 
-def test_since_takes_days_as_the_plugin_sends_them():
+def test_since_takes_days_and_seconds():
     assert listing.duration("8d3600s").total_seconds() == 8 * 86_400 + 3600
 
 

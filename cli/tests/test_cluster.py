@@ -323,29 +323,6 @@ def test_kubectl_that_hangs_is_ended(tmp_path, monkeypatch):
         Kubectl().python(["pod"], "", timeout_s=0.1)
 
 
-def test_web_forwards_again_when_the_connection_is_lost(cluster, monkeypatch):
-    cluster.objects.append(pod("page", "n1", "net"))
-    ports = []
-
-    def run(_, verb, *words, on_line=None, **options):
-        if verb == "logs":
-            return "The page: http://127.0.0.1:6792/key/"
-        ports.append(words[-1])
-        if len(ports) in (1, 3):
-            on_line("Forwarding from 127.0.0.1:40000 -> 6792")
-        raise Unusable("lost connection to pod")
-
-    listed = Kubectl.objects
-    monkeypatch.setattr(Kubectl, "objects", lambda *words, **_: listed(*words[:3]))
-    monkeypatch.setattr(Kubectl, "run", run)
-    monkeypatch.setattr("weave_cli.cluster.web._PAUSE_S", 0)
-
-    status, text = cluster.run("web")
-
-    assert (status, text.count("The page: http://127.0.0.1:")) == (2, 1)
-    assert ports == [":6792"] * 7
-
-
 def test_plugin_imports_nothing_that_needs_linux():
     program = "import sys, weave_cli.cluster.__main__; print(*sys.modules)"
 

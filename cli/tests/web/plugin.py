@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import io
 import os
 import signal
 import sys
@@ -10,7 +11,11 @@ from pathlib import Path
 
 import msgspec
 
+from cli.tests.messages import record_message
 from cli.tests.web import applications
+from weave.diagnosis.v1.carrier_pb2 import Answer
+from weave.npc.v1 import npc_pb2
+from weave_cli.carrier import frames
 from weave_cli.web.announcement import announcement
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.server import Server
@@ -36,8 +41,18 @@ class Plugin:
 
     def change(self, **parts):
         self.cluster |= parts
+        if "records" in parts:
+            self.cluster["records"] = {n: _carried(each) for n, each in parts["records"].items()}
         (self.folder / "new.json").write_bytes(msgspec.json.encode(self.cluster))
         (self.folder / "new.json").replace(self.folder / "cluster.json")
+
+
+def _carried(record):
+    """What a node sends for the first call of an exec."""
+    told, stream = npc_pb2.ReadRecordResponse(record=record_message(record)), io.BytesIO()
+    frames.write(stream, Answer(id=1, response=told.SerializeToString()))
+    frames.write(stream, Answer(id=1, end=Answer.End()))
+    return stream.getvalue().hex()
 
 
 @contextlib.asynccontextmanager

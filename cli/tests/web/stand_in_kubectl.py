@@ -1,6 +1,7 @@
 """Plays kubectl for `kubectl weave web`. The file `cluster.json` beside it has the answers."""
 
 import json
+import os
 import sys
 import time
 from pathlib import Path
@@ -43,5 +44,6 @@ elif words[0] == "port-forward":
     stay(f"Forwarding from 127.0.0.1:{port} -> {port}")
 elif words[0] == "exec" and "for_plugin" in words[-1]:
     stay(cluster["page"])
-elif words[0] == "exec" and "flows" in words:
-    print(json.dumps(cluster["records"][words[1].rpartition("-")[2]]))
+elif words[0] == "exec":
+    os.write(1, bytes.fromhex(cluster["records"][words[1].rpartition("-")[2]]))
+    sys.stdin.buffer.read()

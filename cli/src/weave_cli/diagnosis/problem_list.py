@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from weave_cli.sources.answers import Answers
 from weave_model.problem import Problem, Severity
@@ -41,12 +41,6 @@ def as_entry(problem: Problem) -> dict[str, str]:
         "Cause": problem.cause,
         "Remedy": problem.remedy,
     }
-
-
-def read_entry(entry: Mapping[str, str]) -> Problem:
-    """Raises KeyError. A severity of a later release counts as a warning."""
-    severity = Severity.__members__.get(entry["Severity"].upper(), Severity.WARNING)
-    return Problem(entry["Service"], entry["Kind"], severity, entry["Cause"], entry["Remedy"])
 
 
 def _rank(problem: Problem) -> int:

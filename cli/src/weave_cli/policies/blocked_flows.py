@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from weave_cli.policies.record import blame
 from weave_cli.policies.record.joining import OUTSIDE, UNKNOWN
 from weave_cli.policies.record.offers import Offers
-from weave_client import End, Flow, Node, Party
+from weave_client import End, Flow, Party
 
 BLOCKED = "blocked"
 
@@ -21,16 +21,10 @@ class Judged:
     excuse: str = ""
 
 
-class Judge:
-    """Finds the excuses. npc's list has all that it needs, so it asks nothing."""
-
-    def __init__(self, node: Node, *, is_following: bool) -> None:
-        pass
-
-    def judged(self, flows: Sequence[Flow]) -> list[Judged]:
-        """The excused ones come last."""
-        found = (Judged(flow, _excuse(flow) if flow.state == BLOCKED else "") for flow in flows)
-        return sorted(found, key=lambda each: bool(each.excuse))
+def judged(flows: Sequence[Flow]) -> list[Judged]:
+    """Finds the excuses. The excused ones come last."""
+    found = (Judged(flow, _excuse(flow) if flow.state == BLOCKED else "") for flow in flows)
+    return sorted(found, key=lambda each: bool(each.excuse))
 
 
 def remedies(listed: Iterable[Judged], offers: Offers) -> Iterator[str]:

@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from weave_cli.console import reader, terminal, text
 from weave_cli.console.failure import Failure
-from weave_cli.policies.blocked_flows import Judge, Judged, remedies
+from weave_cli.policies import blocked_flows
+from weave_cli.policies.blocked_flows import Judged, remedies
 from weave_cli.policies.record import listing
 from weave_cli.policies.record.offers import Offers
 from weave_cli.sources.answers import ask
@@ -50,10 +51,9 @@ def flows(node: Node, arguments: argparse.Namespace) -> tuple[str, int]:
 
 def judged_flows(node: Node, arguments: argparse.Namespace) -> Iterator[Listed]:
     """Yields one list, or with `--follow` one each second. Raises Failure and ServiceError."""
-    judge = Judge(node, is_following=arguments.follow)
     with npc_needed(node):
         for part in _found(node, arguments):
-            yield Listed(judge.judged(part.flows), part.left_out)
+            yield Listed(blocked_flows.judged(part.flows), part.left_out)
 
 
 @contextlib.contextmanager

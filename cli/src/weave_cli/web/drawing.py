@@ -194,10 +194,6 @@ def _is_probe(link: Link, facts: Facts) -> bool:
     return link.is_like_probe and (probed is None or link.port in probed)
 
 
-def _is_partial(_: Link) -> bool:
-    return False
-
-
 def _last_blocked(link: Link) -> dt.datetime | None:
     return None if link.connections or link.unanswered else link.last
 
@@ -239,5 +235,5 @@ def _ports(links: Sequence[Link], *, is_blocked: bool) -> Iterator[Port]:
             commands=_some(
                 words.allow_command(e.source, e.destination, e.protocol, e.port) for e in denied
             ),
-            is_partial=any(map(_is_partial, same)),
+            is_partial=any(link.is_partial for link in same),
         )
