@@ -11,6 +11,7 @@ import pytest
 from cli.tests.test_cluster import cluster, item
 from tests.k8s.plugin import results
 from weave.diagnosis.v1.diagnosis_pb2 import WhyResponse
+from weave.npc.v1.npc_pb2 import ExplainResponse
 from weave.router.v1.router_pb2 import ListGroupsResponse
 from weave_cli.cluster import check, probe
 from weave_cli.cluster.status import Summary
@@ -207,3 +208,16 @@ def test_api_server_must_answer_in_tls(tmp_path):
 
         assert answered.result() == ""
         assert isinstance(cut.exception(), OSError)
+
+
+@pytest.mark.parametrize(("policy", "result"), [("NetworkPolicy net/allow-all", "?"), ("", "FAIL")])
+def test_open_port_is_a_fault_unless_a_policy_of_the_user_allows_it(
+    world, cluster, node, policy, result
+):
+    for agent in cluster.objects[:2]:
+        agent["spec"]["containers"][0]["env"].append({"name": "EXPECT_NPC", "value": "true"})
+    world.fault = lambda _, kind, *__: "it passes" * (kind == "blocked")
+    direction = {"name": "ingress", "allowed": True, "policy": policy}
+    node.answers["npc", "Explain"] = ExplainResponse(allowed=True, directions=[direction])
+
+    assert world.check()[1]["policy"] == result

@@ -6,9 +6,11 @@ import argparse
 import json
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
+from weave.npc.v1.npc_pb2 import ExplainRequest
 from weave_cli.cluster import egress, probe, runtime, verdicts
 from weave_cli.cluster.agents import Agents, addresses, host_addresses, place, place_of_agent
 from weave_cli.cluster.rig import SOURCE, NotAdmitted, Rig
@@ -20,6 +22,7 @@ from weave_cli.diagnosis.why import group
 from weave_cli.diagnosis.why.printing import is_fault
 from weave_cli.migration.objects import Cluster, full_name, variables
 from weave_cli.sources import diagnosis
+from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 
@@ -274,13 +277,22 @@ class _Run:
         self._rig.deny()
         results = self._try([each._replace(kind="blocked", port=probe.DENIED) for each in pairs])
         if leak := next((each for each, fault in results if fault), None):
-            asked = full_name(leak.source), leak.address, leak.port
-            for each in self._agents.ask(leak.target, lambda node: node.explain(*asked)).decisions:
-                if "ingress allowed by" in each.reason and self._rig.name not in each.reason:
-                    raise Unusable(f"{each.reason}: choose another namespace with -n")
+            self._agents.ask(leak.target, partial(self._refuse_other_policy, leak))
         # Silence proves nothing unless the allowed port still answers.
         results += self._try(pairs)
         return self._judge("connections that a NetworkPolicy allows or denies", results, gaps)
+
+    def _refuse_other_policy(self, leak: Probe, node: Node) -> None:
+        """Raises Unusable if a policy of the user allows what the test wants to see denied."""
+        request = ExplainRequest(
+            source=full_name(leak.source), destination=leak.address, port=leak.port
+        )
+        with errors_of("npc"):
+            directions = node.npc.Explain(request, timeout=ANSWER_TIMEOUT_S).directions
+        for each in directions:
+            is_foreign = each.policy and self._rig.name not in each.policy
+            if each.name == "ingress" and each.allowed and is_foreign:
+                raise Unusable(f"{each.text}: choose another namespace with -n")
 
     def _why_no_multicast(self, node: str) -> str:
         return self._agents.ask(node, lambda each: group.read(each)[0].off)

@@ -46,6 +46,7 @@ COMMENTS = {
     (4, 7, 3, 0, 2, 0): ' "egress" for the policies that select the source, "ingress" for those of the destination.\n',
     (4, 7, 3, 0, 2, 2): ' One sentence about the policy or rule that decides.\n',
     (4, 7, 3, 0, 2, 3): ' The rule that nearly allows the connection, and why it does not. Empty: there is none.\n',
+    (4, 7, 3, 0, 2, 5): ' The policy whose rule decides: "NetworkPolicy shop/db". Empty: no rule does.\n',
     (4, 7, 3, 1): ' What else matters for a connection to a domain name, or to an address that one had.\n',
     (4, 7, 3, 1, 2, 0): ' One sentence, without a full stop.\n',
     (4, 7, 3, 1, 2, 1): ' What to do about it. Empty: nothing.\n',

@@ -388,6 +388,7 @@ class ExplainResponse(_message.Message):
         TEXT_FIELD_NUMBER: _builtins.int
         NEAREST_FIELD_NUMBER: _builtins.int
         DENIAL_FIELD_NUMBER: _builtins.int
+        POLICY_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         """"egress" for the policies that select the source, "ingress" for those of the destination."""
         allowed: _builtins.bool
@@ -396,6 +397,8 @@ class ExplainResponse(_message.Message):
         nearest: _builtins.str
         """The rule that nearly allows the connection, and why it does not. Empty: there is none."""
         denial: Global___Denial.ValueType
+        policy: _builtins.str
+        """The policy whose rule decides: "NetworkPolicy shop/db". Empty: no rule does."""
         def __init__(
             self,
             *,
@@ -404,10 +407,11 @@ class ExplainResponse(_message.Message):
             text: _builtins.str = ...,
             nearest: _builtins.str = ...,
             denial: Global___Denial.ValueType = ...,
+            policy: _builtins.str = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "denial", b"denial", "name", b"name", "nearest", b"nearest", "text", b"text"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "denial", b"denial", "name", b"name", "nearest", b"nearest", "policy", b"policy", "text", b"text"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

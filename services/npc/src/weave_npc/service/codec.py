@@ -59,6 +59,7 @@ def direction_message(answer: Answer) -> pb.ExplainResponse.Direction:
         allowed=answer.allowed,
         text=answer.text,
         nearest=answer.nearest,
+        policy=answer.policy,
         denial=None if answer.allowed else _DENIALS[answer.reason],
     )
 

@@ -27,6 +27,8 @@ class Answer:
     text: str
     nearest: str
     reason: Reason
+    # The one whose rule decides. Empty: no rule does.
+    policy: str
 
 
 def read_flow(world: World, source: str, destination: str, protocol: str, port: int) -> Flow:
@@ -62,7 +64,10 @@ def answers(world: World, flow: Flow) -> list[Answer]:
     for judgement in decide(world, flow).judgements:
         near = explain.nearest(world, flow, judgement)
         texts = explain.judgement_text(judgement), str(near or "")
-        found.append(Answer(judgement.direction, judgement.allowed, *texts, judgement.reason))
+        policy = str(judgement.policies[0]) if judgement.rule else ""
+        found.append(
+            Answer(judgement.direction, judgement.allowed, *texts, judgement.reason, policy)
+        )
     return found
 
 
