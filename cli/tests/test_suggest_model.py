@@ -121,7 +121,6 @@ def test_rule_that_npc_cannot_read_allows_nothing(facts):
     assert allows(text_of(facts, edge(WEB, DB), others=[own]), WEB, DB)
 
 
-@pytest.mark.xfail(reason="Running.named_ports lacks the protocol of each port")
 def test_named_port_has_the_protocol_of_its_container(facts):
     add_pod(facts, "log", ports=[{"name": "in", "containerPort": 514, "protocol": "UDP"}])
     own = policy("log", {"app": "log"}, ingress=[{"ports": [{"port": "in"}]}])

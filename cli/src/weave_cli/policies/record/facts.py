@@ -23,13 +23,20 @@ class Running:
     """The pods of a workload."""
 
     labels: list[Labels] = field(default_factory=list)
-    named_ports: dict[str, int] = field(default_factory=dict)
+    named_ports: dict[str, Port] = field(default_factory=dict)
     # Those that the kubelet calls. None: unknown.
     probed: set[int] | None = None
     # The ports of the pods to which a hostPort leads.
     host_ports: set[Port] = field(default_factory=set)
     # All labels of each pod. A Service may select one pod, or one revision.
     pods: list[Labels] = field(default_factory=list)
+
+    def number_of(self, protocol: str, port: int | str) -> int:
+        """Resolves the name of a port. The result is 0 if the pods have no such port."""
+        if not isinstance(port, str):
+            return port
+        declared, number = self.named_ports.get(port, (protocol, 0))
+        return number if declared == protocol else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +71,7 @@ class Service:
 
     def targets_in(self, running: Running) -> list[Port]:
         """For each of its ports. The number is 0 if the pods have no port of that name."""
-        return [
-            (protocol, running.named_ports.get(port, 0) if isinstance(port, str) else port)
-            for protocol, port in self.targets
-        ]
+        return [(protocol, running.number_of(protocol, port)) for protocol, port in self.targets]
 
 
 @dataclass(slots=True)
@@ -113,11 +117,9 @@ class Facts:
         running.probed = running.probed or set()
         for container in (*spec["containers"], *spec.get("initContainers", ())):
             ports = container.get("ports", ())
-            running.named_ports |= {e["name"]: e["containerPort"] for e in ports if "name" in e}
-            running.probed.update(running.named_ports.get(p, p) for p in _probed(container))
-            running.host_ports.update(
-                (e.get("protocol", "TCP"), e["containerPort"]) for e in ports if e.get("hostPort")
-            )
+            running.named_ports |= {e["name"]: _port(e) for e in ports if "name" in e}
+            running.probed.update(running.number_of("TCP", p) for p in _probed(container))
+            running.host_ports.update(_port(e) for e in ports if e.get("hostPort"))
 
     def add_controller(self, controller: Object) -> None:
         """Takes a Deployment, StatefulSet, DaemonSet or CronJob."""
@@ -174,6 +176,10 @@ def _cached_at(container: Object) -> Iterator[str]:
     for text in ",".join(re.findall(r"(?<!\S)--?localip[= ](\S+)", words)).split(","):
         with suppress(ValueError):
             yield str(ipaddress.ip_address(text))
+
+
+def _port(declared: Object) -> Port:
+    return declared.get("protocol", "TCP"), declared["containerPort"]
 
 
 def _probed(container: Object) -> Iterator[Any]:

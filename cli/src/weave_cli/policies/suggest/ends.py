@@ -89,7 +89,7 @@ class Ends:
             for number, target in zip(service.ports, service.targets_in(running), strict=True)
             if target[1]
         }
-        is_own = port in targets.values() or port[1] in self.known.named_ports(own).values()
+        is_own = port in targets.values() or port in self.known.named_ports(own).values()
         if port in targets and (is_service or not is_own) and targets[port] != port:
             remarks.append(
                 f"the Service's port {port[1]} leads to port {targets[port][1]} of {own}"

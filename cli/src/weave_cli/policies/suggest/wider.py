@@ -62,7 +62,7 @@ def _beyond(
     for end in (end for peer in rule.peers.values() for end in _ends(peer, members)):
         server = own if rule.direction == INGRESS else end
         named = result.known.named_ports(server) if isinstance(server, Workload) else {}
-        for port, text in _examples(rule.ports.values(), named):
+        for port, text in _examples(rule.ports.values(), {k: e[1] for k, e in named.items()}):
             if not result.hits(own, rule.direction, end, port):
                 first, second = map(_text, (end, own) if server == own else (own, end))
                 return f"{text} from {first} to {second}"

@@ -105,7 +105,7 @@ class Workloads:
         labels = self._facts.namespaces.get(name.namespace, {})
         self.namespaces[name.namespace] = {NAMESPACE_NAME: name.namespace, **labels}
         named = self.named_ports(name).items()
-        ports = tuple(NamedPort(key, each, number) for key, number in named for each in Protocol)
+        ports = tuple(NamedPort(key, Protocol(kind), number) for key, (kind, number) in named)
         return [Pod(PodKey(name.namespace, name.name), each, ports=ports) for each in variants]
 
     def _behind(self, name: Workload) -> list[tuple[Service, dict[Port, int]]]:
@@ -115,7 +115,7 @@ class Workloads:
         services = (self._facts.services[at] for at in found)
         return [(each, ports) for each in services if (ports := each.ports_of(name, running))]
 
-    def named_ports(self, name: Workload) -> Mapping[str, int]:
+    def named_ports(self, name: Workload) -> Mapping[str, Port]:
         """Those of its running pods."""
         return self.running[name].named_ports if name in self.running else {}
 
