@@ -14,6 +14,7 @@ import grpc
 from weave.diagnosis.v1.carrier_pb2 import Question
 from weave_cli.carrier.serving import forward, serve
 from weave_client.channels import RUN_DIR, Channels
+lazy from weave_cli.diagnosis.service import responses
 
 
 def main(run_dir: str = "") -> NoReturn:
@@ -29,8 +30,6 @@ def call(channels: Channels[grpc.Channel], run_dir: Path, question: Question) ->
     if not question.method.startswith("/weave.diagnosis."):
         return forward(channels, question)
     # This process answers itself, so that the container `weave` need not run.
-    from weave_cli.diagnosis.service import responses
-
     return responses(run_dir, question.method, question.request)
 
 

@@ -7,16 +7,16 @@ import ipaddress
 from collections.abc import Callable
 from typing import Any
 
-from weave_cli.cluster.allowing import allow
-from weave_cli.cluster.suggesting import suggestions
 from weave_cli.policies.record.listing import duration
-from weave_cli.policies.suggest.policies import Block
+lazy from weave_cli.cluster.allowing import allow
+lazy from weave_cli.cluster.suggesting import suggestions
+lazy from weave_cli.policies.suggest.policies import Block
 
 
 def add_policy_writing(verb: Callable[..., Any]) -> None:
     """`verb` adds a command, and returns the function that adds an argument."""
     text = "print policies that allow what a namespace does, and keep the rules that exist"
-    add = verb("suggest", suggestions, text)
+    add = verb("suggest", lambda *words: suggestions(*words), text)  # noqa: PLW0108 - it is lazy
     add("-A", "--all-namespaces", action="store_true", help="for all that are recorded")
     add("--since", type=duration, default="8d", metavar="TIME", help="of the record (8d)")
     add("--ingress-only", action="store_true", help="leave egress as it is; the safe first step")
@@ -27,7 +27,11 @@ def add_policy_writing(verb: Callable[..., Any]) -> None:
     add("--update", metavar="FILE", help="add the missing rules to this file, in place")
     add("--prune", action="store_true", help="remove the rules that the record has not used")
     add("--counts", action="store_true", help="write counts and times above the rules")
-    add = verb("allow", allow, "print the rules of both ends for one call; applies nothing")
+    add = verb(
+        "allow",
+        lambda *words: allow(*words),  # noqa: PLW0108 - it is lazy
+        "print the rules of both ends for one call; applies nothing",
+    )
     text = "[NAMESPACE/]NAME of a workload or pod, a node, an address, a CIDR, or outside"
     add("source", metavar="FROM", help=text)
     add("destination", metavar="TO", help="the same, a Service, or a domain name")

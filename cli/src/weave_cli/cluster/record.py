@@ -15,7 +15,7 @@ from weave_cli.cluster.asking import ask_all, told
 from weave_cli.cluster.names import own_namespace
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
-from weave_cli.policies import breaking, policy_files
+from weave_cli.policies import breaking
 from weave_cli.policies import dry_run as node_dry_run
 from weave_cli.policies.flows import npc_needed
 from weave_cli.policies.record import listing, words
@@ -23,6 +23,7 @@ from weave_cli.policies.record.facts import Facts
 from weave_cli.policies.record.joining import OUTSIDE, POD, Joined, join
 from weave_client import Node, Record
 from weave_client import read_record as record_of
+lazy from weave_cli.policies import policy_files
 
 
 class Tried(NamedTuple):

@@ -7,16 +7,16 @@ import argparse
 import msgspec
 
 from weave_cli.cluster.agents import Agents
-from weave_cli.cluster.facts import read_facts
 from weave_cli.cluster.record import read_record
-from weave_cli.cluster.web_pods import Pages
-from weave_cli.cluster.web_proxy import Proxy
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say
 from weave_cli.policies.record.blame import excused
 from weave_cli.policies.record.facts import Facts
 from weave_cli.sources.kubectl import Kubectl
-from weave_cli.web.drawing import Drawing, draw, period_of
+lazy from weave_cli.cluster.facts import read_facts
+lazy from weave_cli.cluster.web_pods import Pages
+lazy from weave_cli.cluster.web_proxy import Proxy
+lazy from weave_cli.web.drawing import Drawing, draw, period_of
 
 
 def web(agents: Agents, options: argparse.Namespace) -> int:

@@ -13,6 +13,8 @@ from weave_cli.console.failure import Failure
 from weave_cli.diagnosis.summary import summaries, summary
 from weave_cli.sources.answers import SERVICES, ask, write_answers
 from weave_client import Node, ServiceError
+lazy from weave_cli.diagnosis.verify.command import compare
+lazy from weave_cli.diagnosis.why.command import diagnose
 
 
 def responses(run_dir: Path, method: str, request: bytes) -> Iterator[bytes]:
@@ -30,15 +32,10 @@ def responses(run_dir: Path, method: str, request: bytes) -> Iterator[bytes]:
 
 
 def _responses(node: Node, run_dir: Path, name: str, request: bytes) -> Iterator[Message]:
-    # Most calls are for summaries, which need none of these imports.
     match name:
         case "Why":
-            from weave_cli.diagnosis.why.command import diagnose
-
             yield diagnose(node, pb.WhyRequest.FromString(request), run_dir)
         case "Verify":
-            from weave_cli.diagnosis.verify.command import compare
-
             yield compare(node)
         case "GetStatus":
             services = dict.fromkeys(pb.GetStatusRequest.FromString(request).services or SERVICES)

@@ -9,18 +9,14 @@
 `AsyncNode` has the same methods for asyncio. All addresses are text.
 """
 
-# A process that only carries calls needs none of them, and starts for each node.
-__lazy_modules__ = [
-    f"weave_client.{each}" for each in ("asynchronous", "calls", "record", "synchronous", "values")
-]
-
-from weave_client.asynchronous import AsyncNode
-from weave_client.calls import read_path
+# A process that only carries calls needs none of the lazy ones, and starts for each node.
 from weave_client.channels import ANSWER_TIMEOUT_S, RUN_DIR, Certificates
 from weave_client.errors import NotAnswering, NotFound, ServiceError, errors_of
-from weave_client.record import Edge, Party, Record, read_record
-from weave_client.synchronous import Node
-from weave_client.values import (
+lazy from weave_client.asynchronous import AsyncNode
+lazy from weave_client.calls import read_path
+lazy from weave_client.record import Edge, Party, Record, read_record
+lazy from weave_client.synchronous import Node
+lazy from weave_client.values import (
     Allocation,
     Cause,
     Decision,

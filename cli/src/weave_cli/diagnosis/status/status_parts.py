@@ -10,6 +10,7 @@ from weave_cli.diagnosis import egress
 from weave_cli.diagnosis.status import fast_path, lists, multicast, status
 from weave_cli.sources.answers import Answers, ask
 from weave_client import Node
+lazy from weave_cli.actions import host
 
 # What `weave status` and its sub-commands show, and the services that they ask.
 PARTS = {
@@ -48,9 +49,6 @@ def services_of(part: str) -> tuple[str, ...]:
 def show_part(node: Node, answers: Answers, part: str) -> tuple[str, int]:
     """Returns the text and the exit status."""
     if part == "dns":
-        # The plugin also runs where this module does not.
-        from weave_cli.actions import host
-
         return host.dns_status(node)
     render = PARTS[part][0]
     text = render(answers) if render else multicast.status(node, answers)
