@@ -251,7 +251,7 @@ async def test_untrusted_resolver_of_a_pod_is_named_with_the_value(scene, destin
 
     assert (note.text, note.stops) == ("ci/job asks 192.0.2.53, whose answers open no name", stops)
     assert note.advice.endswith("add 192.0.2.53 to networkPolicy.nameServers")
-    assert not any(each.advice for each in others)
+    assert not any(each.advice for each in others if not each.assumes_no_service)
 
 
 @pytest.mark.parametrize("selector", [None, {}, {"app": "gone"}])

@@ -79,11 +79,8 @@ def test_new_connections_are_followed_with_service_and_policy(lab: Lab, scene: S
         assert flow["destination"]["name"] == "default/db-1"
         assert flow["direction"] == "local"
     assert direct["destination"]["port"] == through["destination"]["port"] == scene.port
-    assert through["service"] == {
-        "name": "default/database",
-        "address": SERVICE,
-        "port": SERVICE_PORT,
-    }
+    service = [through["service"][key] for key in ("name", "address", "port")]
+    assert service == ["default/database", SERVICE, SERVICE_PORT]
     assert direct["reasons"] == ["ingress allowed by rule 1 of NetworkPolicy default/a-policy"]
     assert blocked["destination"]["port"] >= BLOCKED_PORT
     assert blocked["reasons"][0].startswith("ingress denied: NetworkPolicy default/a-policy")

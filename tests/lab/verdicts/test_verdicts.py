@@ -25,7 +25,7 @@ from weave_cli.policies import policy
 from weave_cli.policies.record import listing
 from weave_cli.policies.record.blame import excused
 from weave_cli.policies.record.facts import Facts
-from weave_cli.policies.record.joining import POD, SOME
+from weave_cli.policies.record.joining import POD
 from weave_cli.policies.suggest.suggestion import Wishes, suggest
 from weave_cli.web.access import Access
 from weave_cli.web.documents import Follower
@@ -164,7 +164,7 @@ def judge_map(truth, joined, facts, recorded):
             number = port.connections + port.unanswered + port.blocked
             counts[*ends, port.port, arrow.is_blocked] += number
             is_denied = any("denied" in each for each in port.reasons)
-            told = verdicts(not is_denied, any(each.startswith(SOME) for each in port.reasons))
+            told = verdicts(not is_denied, port.is_partial)
             assert told == truth.passing(*ends, int(port.port)), (ends, port)
     assert +counts == counts_of(truth.made, recorded)
 

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 from urllib.parse import SplitResult
 
+from weave_cli.carrier.channel import OLDER
 from weave_cli.cluster.agents import Agents, is_ready, place, place_of_agent
 from weave_cli.cluster.web_proxy import Proxy
 from weave_cli.console.failure import Unusable
@@ -20,10 +21,10 @@ from weave_cli.sources.kubectl import Kubectl
 from weave_cli.web.announcement import announced
 from weave_kubernetes.answers import Object
 
-_SERVE = """
+_SERVE = f"""
 from weave_cli.web import command
 if not hasattr(command, "for_plugin"):
-    sys.exit("its agent is older than this command: upgrade weave-net")
+    sys.exit({OLDER!r})
 command.for_plugin()
 """
 _FORWARDED = re.compile(r"127\.0\.0\.1:(\d+)")

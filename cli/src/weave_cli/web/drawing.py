@@ -194,10 +194,6 @@ def _is_probe(link: Link, facts: Facts) -> bool:
     return link.is_like_probe and (probed is None or link.port in probed)
 
 
-def _last_blocked(link: Link) -> dt.datetime | None:
-    return None if link.connections or link.unanswered else link.last
-
-
 def _box(end: Party) -> Box:
     if end.kind == POD:
         return Box(POD, end.namespace, end.name)
@@ -220,7 +216,7 @@ def _ports(links: Sequence[Link], *, is_blocked: bool) -> Iterator[Port]:
         ends = (end for link in same for end in (link.source, link.destination) if end.kind != POD)
         denied = (e for e in same if is_blocked and not e.excuse)
         reasons = (text for e in same for text in (is_blocked and e.denials) or e.reasons)
-        times = [_last_blocked(e) if is_blocked else None if e.blocked else e.last for e in same]
+        times = [e.last_blocked if is_blocked else None if e.blocked else e.last for e in same]
         last = max(time or link.last for time, link in zip(times, same, strict=True))
         yield Port(
             port,

@@ -60,7 +60,7 @@ def direction_message(answer: Answer) -> pb.ExplainResponse.Direction:
         text=answer.text,
         nearest=answer.nearest,
         policy=answer.policy,
-        denial=None if answer.allowed else _DENIALS[answer.reason],
+        denial=pb.DENIAL_UNSPECIFIED if answer.allowed else _DENIALS[answer.reason],
     )
 
 
@@ -123,11 +123,13 @@ def flow_message(flow: Observed) -> pb.Flow:
         destination=_end_message(flow.destination),
         service=_end_message(flow.service) if flow.service else None,
         reasons=flow.reasons,
-        verdict=flow.now and ("allowed" if flow.now.allowed else "denied"),
-        lacks_rule=flow.now and lacks_rule(flow.now),
+        verdict=("allowed" if flow.now.allowed else "denied") if flow.now else "",
+        lacks_rule=flow.now is not None and lacks_rule(flow.now),
         late_answer=flow.is_late_answer,
     )
 
 
 def _end_message(end: End) -> pb.Flow.End:
-    return pb.Flow.End(**end._asdict() | {"address": write_address(end.address)})
+    fields = end._asdict()
+    fields["address"] = write_address(end.address)
+    return pb.Flow.End(**fields)

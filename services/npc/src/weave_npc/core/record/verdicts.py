@@ -83,7 +83,7 @@ class Judge:
 
     def _pairs(self, edge: Edge) -> list[tuple[Pod | None, Pod | None]]:
         """One pair of different pods for each two kinds of pods. An end that is no pod is None."""
-        ones, others = (self._kinds_of(e) if e.kind is Kind.POD else [[None]] for e in edge[:2])
+        ones, others = map(self._kinds_of, edge[:2])
         pairs = (
             next(((a, b) for a, b in product(*kinds) if a is None or a is not b), None)
             for kinds in product(ones, others)
@@ -124,9 +124,11 @@ class Judge:
             for pod in placed:
                 world.remove_pod(pod.key)
 
-    def _kinds_of(self, end: Party) -> list[list[Pod]]:
+    def _kinds_of(self, end: Party) -> Sequence[Sequence[Pod | None]]:
         """Up to two pods of each kind that the policies tell apart. A running pod has the present
         labels, and the names of its ports."""
+        if end.kind is not Kind.POD:
+            return [[None]]
         if end not in self._kinds:
             running = self._running.get(end[:4], [])
             # A change breaks no recorded call of pods whose labels have never made one.
