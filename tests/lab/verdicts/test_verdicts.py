@@ -101,7 +101,7 @@ def judge_why(truth, call, answer):
     else:
         # It may leave open only what a proxy does.
         assert answer.verdict == WhyResponse.VERDICT_NO_FAULT_FOUND, (call, outcomes, answer)
-        has_hidden_server = made.inbound.intersection(call.behind) and REFUSED in outcomes
+        has_hidden_server = (made.inbound | made.outbound).intersection(call.behind)
         assert call.source in made.outbound or has_hidden_server, (call, outcomes, answer)
         assert set(outcomes) != {SILENT}, (call, outcomes, answer)
         assert any("proxy" in line for line in answer.conclusion), answer
@@ -259,6 +259,15 @@ def test_why_names_the_rule_behind_a_proxy(site, way, family):
 
         assert "chain inet wall f of n2 drops the packet" in answer.conclusion[0], answer
         assert links_of(site, client) == {}
+
+
+@pytest.mark.parametrize("way", [REDIRECT, TPROXY])
+def test_answer_of_a_proxy_in_the_destination_is_no_proof(site, way):
+    with two_pods(site, f"in-{way}") as (client, server), programs.sidecar(server, inbound=way):
+        answer = site.why(client, server.address, USED)
+
+    assert answer.verdict == WhyResponse.VERDICT_NO_FAULT_FOUND, answer
+    assert any("proxy" in line for line in answer.conclusion), answer
 
 
 def test_datagrams_and_pings_of_why_enter_no_record(site):

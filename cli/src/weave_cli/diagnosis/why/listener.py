@@ -34,7 +34,8 @@ def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
     same = [each for each in view.listeners if each.protocol == case.protocol]
     on_port = [each for each in same if each.port == case.port]
     if sockets := receiving(case, sandbox):
-        yield _listening(case, pod, sockets, chains)
+        has_other_port = case.protocol == "TCP" and len(on_port) < len(same)
+        yield _listening(case, pod, sockets, chains, has_other_port=has_other_port)
     elif view.incomplete:
         yield unclear(_PART, f"{pod} has more sockets than the router reads")
     elif case.trial is Trial.ACCEPTED:
@@ -64,11 +65,16 @@ def firewall(sandbox: Sandbox) -> Iterator[Step]:
         yield unclear("pod firewall", text, "Look at them inside the pod")
 
 
-def _listening(case: Case, pod: End, sockets: Sequence[Listener], chains: str) -> Step:
+def _listening(
+    case: Case, pod: End, sockets: Sequence[Listener], chains: str, *, has_other_port: bool
+) -> Step:
     if all(each.waiting > each.backlog for each in sockets):
         waiting = sum(each.waiting for each in sockets)
         text = f"the program on {case.traffic} of {pod} accepts no connections: {waiting} wait"
         return stops_some(_PART, text, "Look at the program: it hangs, or it is too slow")
+    if case.trial in (Trial.NONE, Trial.ACCEPTED) and chains and has_other_port:
+        text = f"{pod} listens on {case.traffic}, but its rules may lead connections to a proxy"
+        return hidden(_PART, text, "If it has one, check that the proxy lets the source through")
     if case.trial in (Trial.NONE, Trial.ACCEPTED):
         return passes(_PART, f"{pod} listens on {case.traffic}")
     text = f"{pod} listens on {case.traffic}, but {case.trial.value}"
