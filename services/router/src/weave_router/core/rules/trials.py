@@ -28,7 +28,9 @@ def chains(options: RulesetOptions) -> Iterator[Chain]:
     if not options.is_plain_host:
         # If no rule may change a packet, no rule believes a tag either.
         yield Chain("tagging", [PortChange(rule) for each in Family for rule in _rules(each)])
-        first = ["ct state new goto tagging"]
+        # The other node may track what this one does not, such as fragments above a pod's limit.
+        unknown = f"ct state invalid,untracked iifname {PODS} goto tagging"
+        first = ["ct state new goto tagging", unknown]
         yield Chain("tags", first, hook("filter", "postrouting", _BEFORE_NPC))
 
 
@@ -45,4 +47,5 @@ def _rules(family: Family) -> Iterator[str]:
         yield f"{from_node} {ip} saddr @{theirs}{family} ct label set {LABEL} accept"
     for ours in ("universe", "peers"):
         yield f"ct label {LABEL} {ip} daddr @{ours}{family} {field} set {TAG} accept"
-    yield f"{is_tagged} {field} set {TAG + 1}"
+    # A near value would be that of the sender's next datagram, and mix up their fragments.
+    yield f"{is_tagged} {field} set {TAG ^ 0x8000}"
