@@ -320,7 +320,7 @@ def test_status_has_a_line_for_the_fast_path(node: FakeNode, weave: Weave, field
 
 
 def test_status_has_no_such_line_while_the_option_is_off(node: FakeNode, weave: Weave) -> None:
-    node.answers["router", "GetStatus"].fast_path.reason = "the option --fast-path is off (x)"
+    node.answers["router", "GetStatus"].fast_path.is_off = True
 
     assert "FastPath" not in weave("status").out
 

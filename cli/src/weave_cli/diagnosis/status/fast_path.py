@@ -7,14 +7,14 @@ from weave_cli.sources.answers import Answers
 from weave_runtime.problems.problem_list import some
 
 FastPath = router_pb2.GetStatusResponse.FastPath
-# How the router's reason begins if the operator does not want a fast path.
-_OPTION_OFF = "the option --fast-path is off"
 
 
 def summary(found: FastPath) -> str:
     """The value of the line in `weave status`. Empty while the option is off."""
+    if found.is_off:
+        return ""
     if found.reason:
-        return "" if found.reason.startswith(_OPTION_OFF) else f"not in use: {found.reason}"
+        return f"not in use: {found.reason}"
     state = "in use" if _is_used(found) else "no packet has taken it yet"
     return f"{state}; it leaves out {_left_out(found)}" if found.left_alone else state
 

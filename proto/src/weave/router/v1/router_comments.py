@@ -188,6 +188,7 @@ COMMENTS = {
     (4, 42, 3, 3, 2, 5): ' Packets on the normal path, because their connection had to be checked again or was unknown.\n',
     (4, 42, 3, 3, 2, 7): ' Devices of pods and of the node whose packets never use it.\n',
     (4, 42, 3, 3, 2, 8): ' Packets to and from other nodes that passed the rules, but skipped them as tunnel packets.\n',
+    (4, 42, 3, 3, 2, 10): ' The option is off. `reason` says so, too.\n',
     (4, 42, 2, 0): ' True while Prepare would succeed and no problem stops the packets of pods.\n',
     (4, 42, 2, 2): ' "10.32.0.1/32".\n',
     (4, 42, 2, 9): ' A foreign chain that blocks packets of pods and that the router cannot correct. Empty: there is\n none.\n',

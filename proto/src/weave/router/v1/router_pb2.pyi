@@ -1894,6 +1894,7 @@ class GetStatusResponse(_message.Message):
         LEFT_ALONE_FIELD_NUMBER: _builtins.int
         WRAPPED_FIELD_NUMBER: _builtins.int
         UNWRAPPED_FIELD_NUMBER: _builtins.int
+        IS_OFF_FIELD_NUMBER: _builtins.int
         reason: _builtins.str
         """Why no packet uses it. Empty: packets do."""
         sent: _builtins.int
@@ -1908,6 +1909,8 @@ class GetStatusResponse(_message.Message):
         wrapped: _builtins.int
         """Packets to and from other nodes that passed the rules, but skipped them as tunnel packets."""
         unwrapped: _builtins.int
+        is_off: _builtins.bool
+        """The option is off. `reason` says so, too."""
         @_builtins.property
         def left_alone(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetStatusResponse.FastPath.Device]:
             """Devices of pods and of the node whose packets never use it."""
@@ -1925,10 +1928,11 @@ class GetStatusResponse(_message.Message):
             left_alone: _abc.Iterable[Global___GetStatusResponse.FastPath.Device] | None = ...,
             wrapped: _builtins.int = ...,
             unwrapped: _builtins.int = ...,
+            is_off: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["learned", b"learned", "left_alone", b"left_alone", "local", b"local", "missed", b"missed", "reason", b"reason", "received", b"received", "sent", b"sent", "stale", b"stale", "unwrapped", b"unwrapped", "wrapped", b"wrapped"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["is_off", b"is_off", "learned", b"learned", "left_alone", b"left_alone", "local", b"local", "missed", b"missed", "reason", b"reason", "received", b"received", "sent", b"sent", "stale", b"stale", "unwrapped", b"unwrapped", "wrapped", b"wrapped"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -323,6 +323,7 @@ class FastPath(Feature):
 def _write_status(found: Found) -> pb.GetStatusResponse.FastPath:
     counters = found.counters
     return pb.GetStatusResponse.FastPath(
+        is_off=found.reason == _OPTION_OFF,
         reason=found.reason,
         sent=counters.sent,
         received=counters.received,
