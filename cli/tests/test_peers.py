@@ -18,7 +18,7 @@ from weave_cli.sources import mesh
 from weave_cli.sources.answers import Answers
 from weave_cli.web.model import Cluster, Problem
 from weave_cli.web.problems import Published, problems
-from weave_client import Node
+from weave_client import AsyncNode, Node
 from weave_client.testing.answers import N2, gossip_status
 from weave_runtime.testing.waiting import eventually
 
@@ -86,6 +86,38 @@ async def test_peer_gets_a_summary_and_one_why_at_a_time_and_nothing_else(pods):
     assert (answers[3].end.details, answers[3].response) == ("a peer may not ask that", b"")
     assert diagnosis_pb2.GetSummaryResponse.FromString(answers[4].response).summary.peers == 2
     assert b"br-x overlaps" in payloads(pods, "Publish")[0]
+
+
+def test_silent_peers_do_not_keep_the_others_from_being_asked(node, monkeypatch):
+    monkeypatch.setattr(mesh, "_SILENCE_S", 0.01)
+    node.answers |= {("gossip", "Send"): pb.SendResponse(), ("gossip", "Receive"): []}
+
+    with Node(node.run_dir) as services:
+        told = list(mesh.ask(services, map(str, range(100)), mesh.SUMMARY, Answer()))
+
+    assert (told, len(payloads(node, "Send"))) == ([], 100)
+
+
+def test_why_names_a_node_that_is_too_old_to_answer(pods, weave, monkeypatch):
+    monkeypatch.setattr(mesh, "_SILENCE_S", 0.01)
+    answer_of_n2(pods, monkeypatch, b"")
+    for peer in pods.answers["gossip", "GetStatus"].peers:
+        peer.software_version = "0.4.0"
+
+    assert "on n2, whose agent is older than this command" in weave("why", REMOTE, OF_N3).err
+
+
+async def test_clients_learn_why_gossip_has_never_started(node):
+    node.down("gossip")
+    serving = asyncio.create_task(peers.serve(node.run_dir))
+    await eventually((node.run_dir / "diagnosis" / "api.sock").exists)
+
+    async with AsyncNode(node.run_dir) as services:
+        told = await services.diagnosis.GetSummary(diagnosis_pb2.GetSummaryRequest())
+    serving.cancel()
+    await asyncio.wait([serving])
+
+    assert (told.summary.problems[0].service, told.summary.ready) == ("gossip", False)
 
 
 def test_summaries_of_many_peers_come_in_turns_and_leave_out_doubtful_ones(node, monkeypatch):

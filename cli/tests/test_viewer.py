@@ -57,11 +57,10 @@ async def diagnosing(node):
     """Serves as the container `weave` does. The mesh has no route to a peer."""
     node.answers["gossip", "Receive"] = []
     node.fail("gossip", "Send", grpc.StatusCode.NOT_FOUND, "no route")
-    with Node(node.run_dir) as services:
-        server = Server(node.run_dir / "diagnosis" / "api.sock", ready=lambda: "")
-        server.add(add_DiagnosisServicer_to_server, Servicer(services, node.run_dir))
-        async with server:
-            yield
+    server = Server(node.run_dir / "diagnosis" / "api.sock", ready=lambda: "")
+    server.add(add_DiagnosisServicer_to_server, Servicer(node.run_dir))
+    async with server:
+        yield
 
 
 @pytest.fixture
@@ -157,7 +156,7 @@ async def test_recorded_dry_run_and_causes_of_drops_work_without_exec(plugin, no
     node.answers["npc", "DryRun"].record.CopyFrom(answers.record())
     node.answers["npc", "DryRun"].record.edges[0].verdict = "denied"
     node.answers["npc", "ListFlows"].flows[0].state = npc_pb2.FLOW_STATE_BLOCKED
-    node.answers["npc", "Explain"].allowed = True
+    node.answers["npc", "ListFlows"].flows[0].verdict = "allowed"
 
     status, text = await plugin("policy", "dry-run", "--recorded", "-nshop", "--node=n1", str(file))
 

@@ -30,7 +30,8 @@ def call(channels: Channels[grpc.Channel], run_dir: Path, question: Question) ->
     if not question.method.startswith("/weave.diagnosis."):
         return forward(channels, question)
     # This process answers itself, so that the container `weave` need not run.
-    return responses(run_dir, question.method, question.request)
+    found = responses(run_dir, question.method.rpartition("/")[2], question.request)
+    return (each.SerializeToString() for each in found)
 
 
 if __name__ == "__main__":

@@ -123,7 +123,8 @@ class _Channel:
         try:
             frames.write(self._stream.writer, question)
             while not (answer := self._next(question.id)).HasField("end"):
-                yield read(answer.response)
+                if answer.HasField("response"):
+                    yield read(answer.response)
         except (EOFError, OSError, DecodeError) as error:
             raise Broken(str(error) or "the connection has ended") from error
         finally:

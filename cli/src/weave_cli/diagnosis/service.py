@@ -17,16 +17,15 @@ lazy from weave_cli.diagnosis.verify.command import compare
 lazy from weave_cli.diagnosis.why.command import diagnose
 
 
-def responses(run_dir: Path, method: str, request: bytes) -> Iterator[bytes]:
+def responses(run_dir: Path, name: str, request: bytes) -> Iterator[Message]:
     """Yields the responses of one call. Raises ServiceError."""
     try:
         with Node(run_dir) as node:
-            for response in _responses(node, run_dir, method.rpartition("/")[2], request):
-                yield response.SerializeToString()
+            yield from _responses(node, run_dir, name, request)
     except Failure as error:
         raise _error(grpc.StatusCode.FAILED_PRECONDITION, str(error)) from error
     except NotImplementedError as error:
-        raise _error(grpc.StatusCode.UNIMPLEMENTED, method) from error
+        raise _error(grpc.StatusCode.UNIMPLEMENTED, name) from error
     except ServiceError as error:
         raise _error(grpc.StatusCode.UNAVAILABLE, str(error)) from error
 

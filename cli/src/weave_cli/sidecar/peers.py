@@ -34,18 +34,17 @@ _PAUSE_S = 1.0
 
 async def serve(run_dir: Path) -> None:
     """Runs until cancelled. It needs the sockets of all services."""
-    async with AsyncNode(run_dir) as node, asyncio.TaskGroup() as tasks:
-        while True:
-            with contextlib.suppress(NotAnswering):
-                gossip = node.gossip
-                break
-            await asyncio.sleep(_PAUSE_S)
-        tasks.create_task(_publish(gossip, run_dir))
-        with Node(run_dir) as services:
-            server = Server(run_dir / "diagnosis" / "api.sock", ready=lambda: "")
-            server.add(add_DiagnosisServicer_to_server, Servicer(services, run_dir))
-            async with server:
-                await PeerQuestions(services, gossip, run_dir).serve()
+    with Node(run_dir) as services:
+        server = Server(run_dir / "diagnosis" / "api.sock", ready=lambda: "")
+        server.add(add_DiagnosisServicer_to_server, Servicer(run_dir))
+        async with server, AsyncNode(run_dir) as node, asyncio.TaskGroup() as tasks:
+            while True:
+                with contextlib.suppress(NotAnswering):
+                    gossip = node.gossip
+                    break
+                await asyncio.sleep(_PAUSE_S)
+            tasks.create_task(_publish(gossip, run_dir))
+            await PeerQuestions(services, gossip, run_dir).serve()
 
 
 async def _publish(gossip: GossipAsyncStub, run_dir: Path) -> None:

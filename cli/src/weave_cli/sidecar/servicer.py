@@ -6,56 +6,65 @@ import asyncio
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Executor, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import grpc
 
-from weave.diagnosis.v1 import diagnosis_pb2 as pb
 from weave.diagnosis.v1 import diagnosis_pb2_grpc
 from weave_cli.carrier.channel import Broken, Stream
-from weave_cli.diagnosis.summary import summary
 from weave_cli.sources import mesh
 from weave_client import Node, ServiceError, errors_of
+lazy from weave_cli.diagnosis import service
 
-_MAX_PROCESSES = 4
+_AT_ONCE = 2
 
 
 class Servicer(diagnosis_pb2_grpc.DiagnosisServicer):
-    """Further calls wait while a few run."""
+    """Each kind of call has its own threads, so its callers delay no other work."""
 
-    def __init__(self, node: Node, run_dir: Path) -> None:
-        self._node = node
+    def __init__(self, run_dir: Path) -> None:
         self._run_dir = run_dir
-        self._turns = asyncio.Semaphore(_MAX_PROCESSES)
+        self._examining, self._reading = (ThreadPoolExecutor(_AT_ONCE) for _ in range(2))
+        self._comparing = ThreadPoolExecutor(1)
 
     async def Why(self, request: Any, context: Any) -> Any:
-        return await self._ask(context, lambda node: node.diagnosis.Why(request))
+        return await self._ask(context, self._examining, lambda node: node.diagnosis.Why(request))
 
     async def Verify(self, request: Any, context: Any) -> Any:
-        return await self._ask(context, lambda node: node.diagnosis.Verify(request))
+        return await self._ask(
+            context, self._comparing, lambda node: node.diagnosis.Verify(request)
+        )
 
     async def GetStatus(self, request: Any, context: Any) -> Any:
-        return await self._ask(context, lambda node: node.diagnosis.GetStatus(request))
+        return (await self._read(context, "GetStatus", request))[0]
 
     async def GetSummary(self, request: Any, context: Any) -> Any:
-        async with self._turns:
-            return pb.GetSummaryResponse(summary=await asyncio.to_thread(summary, self._node))
+        return (await self._read(context, "GetSummary", request))[0]
 
     async def ListSummaries(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        for each in await self._ask(context, lambda node: [*node.diagnosis.ListSummaries(request)]):
+        for each in await self._read(context, "ListSummaries", request):
             yield each
 
-    async def _ask(self, context: Any, question: Callable[[Node], Any]) -> Any:
+    async def _read(self, context: Any, name: str, request: Any) -> Any:
+        responses = service.responses(self._run_dir, name, request.SerializeToString())
         try:
-            async with self._turns:
-                return await in_a_process(self._run_dir, question)
+            return await asyncio.get_running_loop().run_in_executor(self._reading, list, responses)
+        except ServiceError as error:
+            await context.abort(error.code, error.reason)
+
+    async def _ask(self, context: Any, threads: Executor, question: Callable[[Node], Any]) -> Any:
+        try:
+            return await in_a_process(self._run_dir, question, threads)
         except ServiceError as error:
             await context.abort(error.code, error.reason)
 
 
-async def in_a_process[V](run_dir: Path, question: Callable[[Node], V]) -> V:
-    """A process of its own gives its memory back. Raises ServiceError."""
+async def in_a_process[V](
+    run_dir: Path, question: Callable[[Node], V], threads: Executor | None = None
+) -> V:
+    """Asks a process of its own, which gives its memory back. Raises ServiceError."""
 
     def ask() -> V:
         command = sys.executable, "-m", "weave_cli.answering", str(run_dir)
@@ -69,7 +78,7 @@ async def in_a_process[V](run_dir: Path, question: Callable[[Node], V]) -> V:
     started: list[subprocess.Popen[bytes]] = []
     try:
         async with asyncio.timeout(mesh.LIMIT_S):
-            return await asyncio.to_thread(ask)
+            return await asyncio.get_running_loop().run_in_executor(threads, ask)
     except (OSError, Broken) as error:
         reason = str(error) or f"no answer in {mesh.LIMIT_S:g} s"
         raise ServiceError(reason, grpc.StatusCode.UNAVAILABLE, reason) from error

@@ -35,7 +35,7 @@ def ask(
     )
     unasked, waiting, patience_s = iter(peers), set[str](), _SILENCE_S
     send, payload = node.gossip.Send, question.SerializeToString()
-    with _answers(node, question.id) as answers, contextlib.suppress(queue.Empty):
+    with _answers(node, question.id) as answers:
         while True:
             while len(waiting) < _AT_ONCE and (peer := next(unasked, "")):
                 message = gossip_pb2.SendRequest(peer=peer, topic=TOPIC_QUESTIONS, payload=payload)
@@ -45,7 +45,11 @@ def ask(
                     waiting.add(peer)
             if not waiting:
                 return
-            peer, answer = answers.get(timeout=patience_s)
+            try:
+                peer, answer = answers.get(timeout=patience_s)
+            except queue.Empty:
+                waiting.clear()
+                continue
             if peer in waiting and answer.HasField("end"):
                 waiting.remove(peer)
                 yield peer, answer

@@ -14,13 +14,13 @@ __all__ = ["OLDEST_LIVE", "VERSION", "is_too_old"]
 OLDEST_LIVE = "0.4.0"
 
 
-def is_too_old(version: str) -> bool:
-    """Returns whether the version is below OLDEST_LIVE.
+def is_too_old(version: str, oldest: str = OLDEST_LIVE) -> bool:
+    """Returns whether the version is below the oldest one.
 
     A build such as 0.4.0-dev counts as 0.4.0. A text that is no version is not too old.
     """
     numbers = _numbers(version)
-    return bool(numbers) and numbers < _numbers(OLDEST_LIVE)
+    return bool(numbers) and numbers < _numbers(oldest)
 
 
 def _numbers(version: str) -> tuple[int, ...]:

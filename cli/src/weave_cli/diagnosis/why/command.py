@@ -31,6 +31,7 @@ from weave_cli.diagnosis.why.reading import RouterDown, read
 from weave_cli.diagnosis.why.steps import Result, Step
 from weave_cli.policies import traffic
 from weave_client import Node
+from weave_model.version import VERSION, is_too_old
 
 
 def why(
@@ -101,8 +102,7 @@ def _answer_for_group(node: Node, *words: str, is_live: bool) -> WhyResponse:
 
 def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> WhyResponse:
     if not case.is_here:
-        there = next((nickname(case.answers, end.peer) for end in case.ends if end.peer), "")
-        advice = f": run the command on {there}" if there else ""
+        advice = next((_run_on(case, end.peer) for end in case.ends if end.peer), "")
         if old := next((end for end in case.ends if end.place is Place.OLD_POD), None):
             advice = advice or ": `weave policy explain` shows what policies decide"
             raise Unusable(f"{old} is in the old network, which weave-net cannot examine{advice}")
@@ -151,6 +151,14 @@ def _answer(node: Node, case: Case, question: str, *, is_live: bool) -> WhyRespo
         traces=connection.traces(case) if is_live else (),
         conclusion=lines,
     )
+
+
+def _run_on(case: Case, peer: str) -> str:
+    """An older agent does not answer a question that is passed on."""
+    known = case.answers.gossip.peers if case.answers.gossip else ()
+    is_older = any(e.name == peer and is_too_old(e.software_version, VERSION) for e in known)
+    why_not = ", whose agent is older than this command" * is_older
+    return f": run the command on {nickname(case.answers, peer)}{why_not}"
 
 
 def _is_one_destination(case: Case) -> bool:
