@@ -34,7 +34,7 @@ def show(
     # Pods of one workload can differ in their labels. Those that gain must not hide the others.
     joined = join([_without_allowed(each) for each in records], "", missing, node_created_at)
     broken = [link for link in listing.turned(joined) if link.connections]
-    unjudged = [link for link in joined.links if link.is_allowed is None]
+    unjudged = [link for link in joined.links if not link.is_judged]
     for line in listing.outcomes(replace(joined, links=broken), limit):
         say(line)
     notes = [*listing.outcomes(replace(joined, links=unjudged), limit)]

@@ -111,7 +111,7 @@ def draw(joined: Joined, facts: Facts, namespace: str, missing: Collection[str])
         source, target = boxes.source(link), boxes.destination(link)
         if link.blocked:
             groups[_Key(source, target, True, False, bool(link.excuse))].append(link)
-        if link.connections or not link.blocked:
+        if link.connections or link.unanswered or not link.blocked:
             is_routine = _is_probe(link, facts) or link.port == 53
             groups[_Key(source, target, False, is_routine, False)].append(link)
     passed = (key for key in groups if not key.is_blocked)

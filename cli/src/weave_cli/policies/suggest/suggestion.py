@@ -119,7 +119,7 @@ def suggest(
         review.counts(policy) if wishes.counts and not draft.removed else {}
         for draft, policy in zip(drafts.listed, parsed, strict=True)
     ]
-    unjudged = (link for link in joined.links if link.connections and link.is_allowed is None)
+    unjudged = (link for link in joined.links if link.connections and not link.is_judged)
     is_whole = not any(_is_lost(result, link) for link in unjudged)
     return Suggestion(drafts.listed, notes, remarks, is_whole)
 
