@@ -58,7 +58,8 @@ def strict(cluster):
 
 
 def commands_in_pods(cluster):
-    return sum(int(n.exec("pgrep", "-cf", "def leash", check=False)) for n in cluster.nodes)
+    ours = "def leash|weave_cli.answering"
+    return sum(int(n.exec("pgrep", "-cf", ours, check=False)) for n in cluster.nodes)
 
 
 def test_why_takes_a_deployment_and_a_service(cluster):

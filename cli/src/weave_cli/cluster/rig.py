@@ -14,8 +14,9 @@ from weave_cli.cluster.agents import Agents, addresses, obstacle
 from weave_cli.console.failure import Unusable
 from weave_cli.migration.objects import containers
 from weave_kubernetes.answers import Object
+from weave_model.trials import CHECK_LABEL
 
-LABEL = "weave-net.io/check"
+LABEL = CHECK_LABEL
 SOURCE = files("weave_cli.cluster").joinpath("probe.py").read_text(encoding="utf-8")
 # They end the plugin as Ctrl-C does. No system has all three.
 ENDINGS = [getattr(signal, n) for n in ("SIGTERM", "SIGHUP", "SIGBREAK") if hasattr(signal, n)]

@@ -12,12 +12,14 @@ from typing import Any
 import grpc
 
 from weave.cni.v1 import cni_pb2
+from weave.diagnosis.v1.diagnosis_pb2 import WhyRequest
 from weave.gossip.v1 import gossip_pb2
 from weave.ipam.v1 import ipam_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli.console.failure import Failure
-from weave_cli.diagnosis.why.command import why
+from weave_cli.diagnosis.why.command import diagnose
+from weave_cli.diagnosis.why.printing import is_fault, printed
 from weave_cli.policies.flows import NO_NPC
 from weave_cli.sources.answers import Answers, left_by
 from weave_cli.web.access import Access, Pace
@@ -35,6 +37,9 @@ _NODES_AT_ONCE = 16
 # npc answers in about a millisecond, but a remote client may ask only ten times a second.
 _MOST_VERDICTS, _MOST_REMOTE_VERDICTS = 5000, 600
 _ONE_NODE = "this page asks only its own node. That of `kubectl weave web` asks all"
+_ALONE = (
+    "This page examines the two nodes one by one, and the router of the other may not answer it."
+)
 _LOST = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE)
 
 _ASK: Mapping[str, Callable[[AsyncNode], Awaitable[Any]]] = {
@@ -130,11 +135,19 @@ class NodeSource:
 
     async def why(self, source: str, destination: str, port: int) -> str:
         """What `weave why` prints about a TCP connection."""
-        access = self._near(source) or self._near(destination) or self._access
+        near = dict.fromkeys(filter(None, map(self._near, (source, destination))))
+        request = WhyRequest(source=source, destination=destination, port=str(port))
 
         def ask() -> str:
-            with access.node() as node:
-                return why(node, source, destination, str(port))[0]
+            # A remote client may not ask one router through another, so it asks each end's node.
+            answers = []
+            for access in near or [self._access]:
+                with access.node() as node:
+                    answers.append(diagnose(node, request))
+            answer = max(answers, key=is_fault)
+            if len(answers) > 1:
+                answer.conclusion.append(_ALONE)
+            return printed(answer)[0]
 
         try:
             # It asks many questions one after the other.
