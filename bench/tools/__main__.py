@@ -93,9 +93,9 @@ def _clusters(sizes: Sequence[int]) -> Iterator[tuple[int, Path, dict[str, str]]
     with (
         tempfile.TemporaryDirectory() as name,
         lone_api_server.running(folder := Path(name), options=["--allow-privileged"]) as server,
-        cluster.session(server) as api,
     ):
-        template, present = cluster.install(api), 0
+        with cluster.session(server) as api:
+            template, present = cluster.install(api), 0
         variables = os.environ | {
             "PATH": f"{Path(__file__).parent}{os.pathsep}{os.environ['PATH']}",
             "REAL_KUBECTL": str(find("kubectl")),
@@ -104,8 +104,10 @@ def _clusters(sizes: Sequence[int]) -> Iterator[tuple[int, Path, dict[str, str]]
             "WEAVE_RUN_DIR": name,
         }
         for size in sizes:
-            for number in range(present, size):
-                cluster.add_node(api, template, number)
+            # The server closes a connection that is idle during the measurements.
+            with cluster.session(server) as api:
+                for number in range(present, size):
+                    cluster.add_node(api, template, number)
             present, node = size, SimulatedNode(folder, size)
             try:
                 yield size, folder, variables
