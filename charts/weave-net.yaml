@@ -729,7 +729,6 @@ spec:
               drop:
               - ALL
             readOnlyRootFilesystem: true
-            runAsGroup: 56792
             runAsUser: 0
           volumeMounts:
             - {name: run, mountPath: /run/weave}

@@ -99,7 +99,6 @@ A user other than root gets its capabilities from a file, which allowPrivilegeEs
 {{- if $user }}{{ $_ := set $context "runAsNonRoot" true }}{{ end }}
 {{- /* The group of its socket. DAC_OVERRIDE opens those of the others. */}}
 {{- if eq (index . 1) "cni-shim" }}{{ $_ := set $context "runAsGroup" 56788 }}{{ end }}
-{{- if eq (index . 1) "weave" }}{{ $_ := set $context "runAsGroup" 56792 }}{{ end }}
 {{- if $added }}{{ $_ := set $context.capabilities "add" $added }}{{ end }}
 {{- if not (and $user $added) }}{{ $_ := set $context "allowPrivilegeEscalation" false }}{{ end }}
 {{- range $key, $value := get (index . 0).Values.securityContext (index . 1) | default dict }}{{ $_ := set $context $key $value }}{{ end }}

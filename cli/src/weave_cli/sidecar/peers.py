@@ -35,7 +35,10 @@ _PAUSE_S = 1.0
 async def serve(run_dir: Path) -> None:
     """Runs until cancelled. It needs the sockets of all services."""
     with Node(run_dir) as services:
-        server = Server(run_dir / "diagnosis" / "api.sock", ready=lambda: "")
+        folder = run_dir / "diagnosis"
+        folder.mkdir(parents=True, exist_ok=True)
+        # With `runAsGroup`, Docker would take the groups of the other sockets from this container.
+        server = Server(folder / "api.sock", group=str(folder.stat().st_gid), ready=lambda: "")
         server.add(add_DiagnosisServicer_to_server, Servicer(run_dir))
         async with server, AsyncNode(run_dir) as node, asyncio.TaskGroup() as tasks:
             while True:
