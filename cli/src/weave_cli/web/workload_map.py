@@ -19,7 +19,7 @@ async def workload_map(
     """The page has no access to the API server, so its rules know no Services."""
     records, missing = await source.records(period_of(minutes), namespace)
     if not records:
-        # So nobody can tell whether recording is on.
+        # No node has answered, so the page cannot tell whether recording is on.
         return Drawing(remarks=join([], namespace, missing).remarks, missing=sorted(missing))
     facts = Facts(node_addresses={node.address for node in nodes if node.address})
     for pod in source.pods():

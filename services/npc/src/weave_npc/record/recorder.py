@@ -264,7 +264,7 @@ class Recorder:
             self._add(edge, Counts(int(time.time()), open=count))
 
     def _add(self, edge: Edge, counts: Counts) -> None:
-        # Any pod could take the label, but whoever creates one beside the agents has their rights.
+        # Any pod could take the label of `check`, so it counts only in the agents' namespace.
         is_test = edge.is_test or edge.is_check_in(self._config.live_settings.partition("/")[0])
         if not is_test and (ALL in self._wanted or edge.may_concern(self._wanted)):
             self._period.ledger.add(edge, counts)
