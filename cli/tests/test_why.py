@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import socket
+
 import grpc
 import pytest
 
@@ -259,6 +261,22 @@ def test_why_without_the_router_reads_no_kernel_but_that_of_a_node(
     assert done.status == 2
     assert "router does not answer" in done.err
     assert "the kernel alone gives no answer" in done.err
+
+
+def test_why_without_rights_opens_no_connection_that_npc_would_record(
+    pods: FakeNode, weave: Weave, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    unseen = view("veth-db")
+    unseen.ClearField("first")
+    pods.answers["router", "Inspect"] = unseen
+    dialled = []
+    monkeypatch.setattr(socket.socket, "connect", lambda _, address: dialled.append(address))
+
+    done = weave("why", "shop/web", "shop/db", "80")
+
+    assert (DB, 80) not in dialled
+    assert "the command may not enter shop/db" in done.out
+    assert "the connection works" not in done.out
 
 
 def test_why_examines_the_pod_behind_a_service(pods: FakeNode, weave: Weave) -> None:

@@ -10,8 +10,7 @@ import pytest
 from weave.gossip.v1 import gossip_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave.types.v1 import types_pb2
-from weave_cli.diagnosis.why import far, trial
-from weave_cli.diagnosis.why.trial import Trial
+from weave_cli.diagnosis.why import far
 from weave_client.testing.answers import N2, key
 from weave_client.testing.node import FakeNode
 
@@ -45,9 +44,8 @@ def view(
 
 
 @pytest.fixture
-def pods(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> FakeNode:
+def pods(node: FakeNode) -> FakeNode:
     """Two pods on this node, n1. Packets leave them by the tunnel. Nothing can connect to them."""
-    monkeypatch.setattr(trial, "connect", lambda *_: Trial.NONE)
     own = item("weave:expose", "10.32.0.1")
     own.attachment.mac = GATEWAY_MAC
     items = [own, item("web", WEB), item("db", DB)]

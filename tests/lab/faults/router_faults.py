@@ -60,7 +60,7 @@ FAULTS = [
     _own(_KNOWN["foreign route to another node"], has_rights=False),
     _own(_KNOWN["forwarding is off"], has_rights=False),
     _own(_KNOWN["node's end of the link is down"], has_rights=False),
-    _own(_KNOWN["nothing listens"], has_rights=False),
+    _own(_KNOWN["nothing listens"]),
     _far("firewall there refuses it", only=()),
     _far("n2 drops incoming tunnel packets"),
 ]

@@ -11,12 +11,20 @@ from weave.gossip.v1 import gossip_pb2
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import inspection_pb2, router_pb2
 from weave_cli.diagnosis.verify.seen import Hop
-from weave_cli.diagnosis.why.trial import Trial
 from weave_cli.sources.answers import Answers
 from weave_model.prefix import Family, Prefix
 
 Item = router_pb2.ListAttachmentsResponse.Item
 Path = router_pb2.GetStatusResponse.Path
+
+
+class Trial(enum.Enum):
+    """The answer of a pod to a connection from this node, which is like a probe of the kubelet."""
+
+    NONE = "there was no trial"
+    ACCEPTED = "the pod accepts a connection of this node"
+    REFUSED = "the pod refuses a connection of this node"
+    SILENT = "the pod does not answer this node"
 
 
 class Place(enum.Enum):

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from weave.router.v1 import router_pb2 as pb
-from weave_cli.diagnosis.why.facts import Case, End, Sandbox
+from weave_cli.diagnosis.why.facts import Case, End, Sandbox, Trial
 from weave_cli.diagnosis.why.steps import Step, hidden, passes, stops, stops_some, unclear
-from weave_cli.diagnosis.why.trial import Trial
 from weave_model.prefix import Family, Prefix
 
 Listener = pb.InspectResponse.Listener
@@ -23,13 +22,8 @@ def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
         return
     yield from firewall(sandbox)
     chains = ", ".join(view.chains)
-    if case.protocol not in _PROTOCOLS:
-        return
-    if not view.HasField("first"):
-        # Nobody could look into the pod.
-        if case.trial is Trial.REFUSED:
-            text = f"nothing listens on {case.traffic} in {pod}, or a firewall refuses connections"
-            yield stops(_PART, text, "Start the program, or let it listen on all addresses")
+    # Without `first`, nobody could look into the pod.
+    if case.protocol not in _PROTOCOLS or not view.HasField("first"):
         return
     same = [each for each in view.listeners if each.protocol == case.protocol]
     on_port = [each for each in same if each.port == case.port]

@@ -45,7 +45,7 @@ def steps(case: Case, sandbox: Sandbox, other: End) -> Iterator[Step]:
         yield passes(part, f"{pod} reaches itself without the node")
     elif not sandbox.view.HasField("first"):
         yield from _on_host(case, pod, sandbox.view, other)
-        text = f"the command may not enter {pod}, and does not see firewall rules"
+        text = f"the command may not enter {pod}, and sees no sockets or firewall rules"
         yield unclear(part, text, "With the rights of root on the node it does: see docs/why.md")
     else:
         dialled = case.translation.end if case.translation and part == "source" else other

@@ -8,12 +8,11 @@ from dataclasses import replace
 from weave.npc.v1 import npc_pb2
 from weave.router.v1 import router_pb2
 from weave_cli.console.failure import Unusable
-from weave_cli.diagnosis.why import domains, far, masquerade, outdated, tracing, trial
+from weave_cli.diagnosis.why import domains, far, masquerade, outdated, tracing
 from weave_cli.diagnosis.why.ends import Ends, pair
-from weave_cli.diagnosis.why.facts import OUTSIDE, Case, End, Place, Sandbox, nickname
+from weave_cli.diagnosis.why.facts import OUTSIDE, Case, End, Place, Sandbox, Trial, nickname
 from weave_cli.diagnosis.why.listener import receiving
 from weave_cli.diagnosis.why.services import translate
-from weave_cli.diagnosis.why.trial import Trial
 from weave_cli.sources.answers import Answers, ask
 from weave_client import ANSWER_TIMEOUT_S, Node, NotFound, ServiceError, errors_of
 from weave_model.domain import as_domain
@@ -223,9 +222,6 @@ def _trial(node: Node, case: Case) -> Trial:
     if case.protocol != "TCP" or sandbox is None or router is None or not router.exposed:
         return Trial.NONE
     if case.destination.place is Place.POD:
-        if sandbox.view and not sandbox.view.HasField("first"):
-            # The router is down, and this command may neither enter the pod nor trace.
-            return trial.connect(case.destination.bare, case.port)
         return tracing.from_node(node, case)
     if receiving(case, sandbox):
         return Trial.NONE

@@ -10,8 +10,7 @@ from weave.router.v1 import inspection_pb2
 from weave.router.v1 import router_pb2 as pb
 from weave_cli.console.failure import Unusable
 from weave_cli.diagnosis.why import far, masquerade
-from weave_cli.diagnosis.why.facts import Case, Place, Trace
-from weave_cli.diagnosis.why.trial import Trial
+from weave_cli.diagnosis.why.facts import Case, Place, Trace, Trial
 from weave_client import Node, ServiceError, errors_of
 
 # The router waits for its turn and for the answer.
