@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from typing import NamedTuple
 
 from weave_cli.console.failure import Unusable
@@ -84,7 +85,8 @@ class Advisor:
             self._without_pods(e) for e in everything if e.network.version in versions
         )
         self._resolvers = _declared_resolvers(known)
-        self._guessed = {} if self._resolvers else _recorded_resolver(joined.links, known)
+        is_known = self._resolvers or self._caches
+        self._guessed = {} if is_known else _recorded_resolver(joined.links, known)
         self._resolvers |= self._guessed
         self._tunnels = [e for e in known.running if e[:2] == ("kube-system", _TUNNEL)]
         self._working = {_call(link) for link in joined.links if link.connections}
@@ -101,8 +103,10 @@ class Advisor:
             callers = self.nodes, self._api(), *(Who(PODS, (each,)) for each in self._tunnels)
             found += (Need(INGRESS, who, port) for who in callers)
         if own in self._resolvers:
-            for port in self._resolvers[own][1]:
-                found += (Need(INGRESS, e, port) for e in (Who(DNS, (ANY_POD,)), self.nodes))
+            for port, who in product(self._resolvers[own][1], (Who(DNS, (ANY_POD,)), self.nodes)):
+                # A guess is no reason to admit clients that a present policy keeps out.
+                if own not in self._guessed or self._is_open(own, INGRESS, who.ends, port):
+                    found.append(Need(INGRESS, who, port))
             # Each node may name other upstream resolvers, and the cache hides them from the record.
             if self._is_open(own, EGRESS, self.anyone, _DNS_PORTS[0]):
                 found += (Need(EGRESS, Who(ANYONE, self.anyone), port) for port in _DNS_PORTS)
@@ -291,12 +295,20 @@ def _declared_resolvers(known: Workloads) -> dict[Workload, tuple[Who, list[Port
 def _recorded_resolver(
     links: Iterable[Link], known: Workloads
 ) -> dict[Workload, tuple[Who, list[Port]]]:
-    """It has answered the most workloads on UDP 53, or behind that port of a Service."""
+    """It has answered the most workloads on UDP 53, or behind that port of a Service.
+
+    There is none if as many workloads have asked servers that are no pods.
+    """
     clients: defaultdict[tuple[Workload, int], set[Workload]] = defaultdict(set)
-    for link in links:
-        if link.connections and link.protocol == "UDP" and link.destination.kind == POD:
+    elsewhere = set()
+    for link in (each for each in links if each.connections and each.protocol == "UDP"):
+        if link.destination.kind == POD:
             clients[known.of(link.destination), link.port].add(known.of(link.source))
-    for name, number in sorted(clients, key=lambda each: (-len(clients[each]), each)):
+        elif link.port == 53:
+            elsewhere.add(known.of(link.source))
+    # The DNS pods themselves ask their upstream resolvers.
+    popular = (each for each in clients if len(clients[each]) > len(elsewhere - {each[0]}))
+    for name, number in sorted(popular, key=lambda each: (-len(clients[each]), each)):
         for service, _ in known.services(name):
             ways = zip(service.ports, service.targets_in(known.running[name]), strict=True)
             if (53, ("UDP", number)) in ways:
