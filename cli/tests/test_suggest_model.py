@@ -1,5 +1,7 @@
 """`policy suggest` and `policy allow` match what npc matches, for each pod of a workload."""
 
+from dataclasses import replace
+
 import pytest
 
 from cli.tests.suggesting import (
@@ -108,6 +110,15 @@ def test_suggest_says_that_a_rule_holds_for_some_clients(facts):
     assert "Some pods: the ingress of shop/db has a rule for only some pods" in found
 
 
+@pytest.mark.parametrize("selected", [{"app": "db"}, {}])
+def test_suggest_says_that_it_widens_a_rule_for_the_address_of_one_pod(facts, selected):
+    own = policy("db", selected, ingress=[{"from": [{"ipBlock": {"cidr": "10.32.0.5/32"}}]}])
+
+    found = remarks(facts, edge(WEB, DB, is_allowed=False, is_partial=True), own=[own])
+
+    assert "Some pods: the ingress of shop/db had a rule for only some pods" in found
+
+
 def test_block_with_the_pod_cidr_allows_pods_and_is_not_pruned(facts):
     blocks = [{"ipBlock": {"cidr": each}} for each in ("10.0.0.0/8", "fd00::/8")]
     own = policy("db", {"app": "db"}, ingress=[{"from": blocks}])
@@ -139,6 +150,28 @@ def test_dns_outside_kube_system_is_taken_from_the_record(facts):
     assert allows(found.text(), DB, dns, 5353, "UDP")
     assert allows(found.text(), pod("next"), dns, 5353, "TCP")
     assert any(e.startswith("DNS: ") and "openshift-dns/dns" in e for e in found.remarks)
+
+
+@pytest.mark.parametrize("server", [outside("10.0.0.2"), replace(N1, address="169.254.20.10")])
+def test_name_server_of_few_workloads_is_not_the_clusters_dns(facts, server):
+    add_pod(facts, "pdns")
+    calls = [edge(each, server, 53, "UDP") for each in (WEB, DB)]
+
+    text = text_of(facts, edge(pod("certbot"), pod("pdns"), 53, "UDP"), *calls)
+
+    assert allows(text, pod("certbot"), pod("pdns"), 53, "UDP")
+    assert not allows(text, WEB, pod("pdns"), 53, "UDP")
+
+
+def test_name_server_stays_closed_to_clients_that_its_policy_keeps_out(facts):
+    add_pod(facts, "pdns")
+    own = policy("pdns", {"app": "pdns"}, ingress=FROM_WEB)
+
+    text = text_of(facts, edge(WEB, pod("pdns"), 53, "UDP"), own=[own])
+
+    assert allows(text, WEB, pod("pdns"), 53, "UDP")
+    assert not allows(text, pod("guest", namespace="other"), pod("pdns"), 53, "UDP")
+    assert not allows(text, N1, pod("pdns"), 53, "UDP")
 
 
 def test_unknown_dns_is_named(facts):

@@ -58,13 +58,15 @@ def partial_rules(
     differing = {each: _differing(known.present(each)) for each in known}
     for own, listed in needs.items():
         keys = {key for each in before.of_pods(known.present(own)) for key in each.keys}
-        recorded = (each for each in listed if keys and each.link and not each.obstacle)
+        recorded = [each for each in listed if each.link and not each.obstacle]
         calls = {(e.direction, end, e.port): None for e in recorded for end in e.who.ends}
+        # Only npc knows the addresses of pods, which an ipBlock can tell apart.
+        partial = (each for each in recorded if each.link and each.link.is_partial)
+        told = {(e.direction, end, e.port) for e in partial for end in e.who.ends}
         for direction, end, port in calls:
             theirs = differing.get(end, ()) if isinstance(end, Workload) else ()
-            if isinstance(end, str) or (
-                keys.isdisjoint(differing[own]) and keys.isdisjoint(theirs)
-            ):
+            is_alike = keys.isdisjoint(differing[own]) and keys.isdisjoint(theirs)
+            if isinstance(end, str) or (is_alike and (direction, end, port) not in told):
                 continue
             call = Call(own, direction, [end], port)
             then, now = ({e.allowed for e in verdicts(each, call)} for each in (before, after))
