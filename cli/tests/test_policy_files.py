@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+import textwrap
 
 import pytest
 import yaml
@@ -30,6 +31,7 @@ spec:
           port: 5432
 """
 SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: db}\n---\n"
+DEEP = "[" * 60 + "%s" + "]" * 60
 AS_JSON = json.dumps(yaml.safe_load(POLICY), indent=1)
 
 
@@ -59,6 +61,7 @@ def read(request, dry_run):
         ),
         ("networking.k8s.io/v1", "extensions/v1beta1", 1, "is not known"),
         ("networking.k8s.io/v1", "k8s.io/v1", 1, "is not known"),
+        ("networking.k8s.io/v1", "networking.kubernetes.io/v1", 1, "is not known"),
         ("name: db", "name: DB", 4, "lower case"),
         ("name: db", "name: db\n  namspace: shop", 5, "`namspace`"),
         ("app: db", "app: db\n      debug: on", 9, "put it in quotes"),
@@ -117,6 +120,23 @@ def test_json_has_the_limits_and_the_lines_of_yaml(dry_run, monkeypatch, text, c
 
     with pytest.raises(Unusable, match=cause):
         dry_run(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("kind: List\nitems:\n" + textwrap.indent(POLICY, "  "), "line 2: .*a list is needed"),
+        (POLICY + "a: &a " + DEEP % "1" + "\nb: " + DEEP % "*a", "line 16: more than 100 levels"),
+        (
+            "".join(f"%TAG !a{n}! x\n" for n in range(200)) + "---\n" + POLICY,
+            "line 101: more than 100 %TAG",
+        ),
+    ],
+    ids=["item without its dash", "deep by aliases", "directives"],
+)
+def test_odd_structure_is_refused_with_its_line(read, text, cause):
+    with pytest.raises(Unusable, match=cause):
+        read(text)
 
 
 def test_json_keeps_its_meaning(dry_run):

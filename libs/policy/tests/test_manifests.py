@@ -81,7 +81,11 @@ def test_read_names_valid_parts_without_an_effect() -> None:
         ({**NETWORK, "apiVersion": "v1"}, "document 1: apiVersion: 'v1' is not known"),
         ({**NETWORK, "metadata": {}}, "document 1: metadata: "),
         ({**NETWORK, "ingress": []}, "unknown field `ingress`"),
-        ({**NETWORK, "apiVersion": "projectcalico.org/v3"}, "no policy was found"),
+        ({**NETWORK, "apiVersion": "projectcalico.org/v3"}, "is not known"),
+        (
+            {**NETWORK, "apiVersion": "projectcalico.org/v3", "spec": {"selector": "all()"}},
+            "no policy was found",
+        ),
         (
             network(podSelector={"matchLabels": {"debug": True}}),
             "'debug' is read as True: put it in",

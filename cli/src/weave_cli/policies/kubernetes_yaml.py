@@ -24,6 +24,9 @@ MARK = "\ufeff"
 MAX_BYTES = 8 << 20
 MAX_VALUES = 500_000
 MAX_DEPTH = 100
+# libyaml compares each %TAG directive with all before it.
+_MAX_TAGS = 100
+_TAG = re.compile(r"(?<![^\n\r\x85\u2028\u2029])%TAG[ \t]")
 
 _WORDS = {
     spelling: value
@@ -65,7 +68,10 @@ class Reader:
 
     def __init__(self) -> None:
         self._values = self._bytes = 0
-        self._anchors: dict[str, tuple[object, int, int]] = {}
+        # The deepest level so far in the value that is being read.
+        self._deepest = 0
+        # Each with its numbers of values, bytes and levels.
+        self._anchors: dict[str, tuple[object, int, int, int]] = {}
         # The keys that a mapping has again, each with its line and depth. The last one counts.
         self.repeated: list[tuple[int, str, int]] = []
         # Of the last document: the number of lines before it, and whether it has an alias.
@@ -87,23 +93,23 @@ class Reader:
             raise ValueError(f"no YAML: {' '.join(str(error).split())}") from error
 
     def _value(self, event: Any, events: Iterator[Any], depth: int) -> object:
-        if depth > MAX_DEPTH:
-            raise _error(event, f"more than {MAX_DEPTH} levels")
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
                 raise _error(event, f"no anchor &{event.anchor} ends before its alias")
-            value, values, size = self._anchors[event.anchor]
-            self._count(event, values, size)
+            value, values, size, levels = self._anchors[event.anchor]
+            self._count(event, values, size, depth + levels)
             self.has_alias = True
             return value
-        values, size = self._values, self._bytes
-        self._count(event, 1, len(getattr(event, "value", "")))
+        values, size, deepest, self._deepest = self._values, self._bytes, self._deepest, depth
+        self._count(event, 1, len(getattr(event, "value", "")), depth)
         if isinstance(event, yaml.ScalarEvent):
             value = _plain(event.value) if event.implicit[0] or event.tag in _TYPED else event.value
         else:
             value = self._collection(event, events, depth + 1)
         if event.anchor:
-            self._anchors[event.anchor] = value, self._values - values, self._bytes - size
+            counts = self._values - values, self._bytes - size, self._deepest - depth
+            self._anchors[event.anchor] = value, *counts
+        self._deepest = max(self._deepest, deepest)
         return value
 
     def _collection(self, event: Any, events: Iterator[Any], depth: int) -> object:
@@ -128,7 +134,10 @@ class Reader:
                 raise _error(inner, "a key is not text; if this is a template, render it first")
         return found
 
-    def _count(self, event: Any, values: int, size: int) -> None:
+    def _count(self, event: Any, values: int, size: int, depth: int) -> None:
+        if depth > MAX_DEPTH:
+            raise _error(event, f"more than {MAX_DEPTH} levels")
+        self._deepest = max(self._deepest, depth)
         self._values += values
         self._bytes += size
         if self._values > MAX_VALUES or self._bytes > MAX_BYTES:
@@ -199,6 +208,9 @@ def _events(text: str) -> Iterator[Any]:
         end = _after_space(text, _json_end(text, start)) if text.startswith("{", start) else None
     if end is None or text[end : end + 1] not in ("", "{"):
         refuse_line_end(text, f"({ODD_LINE_END})---")
+        for tag in islice(_TAG.finditer(text), _MAX_TAGS, None):
+            line = text.count("\n", 0, tag.start()) + 1
+            raise ValueError(f"line {line}: more than {_MAX_TAGS} %TAG directives")
         # Only libyaml takes tabs where kubectl does.
         yield from yaml.parse(text, yaml.CSafeLoader)
         return

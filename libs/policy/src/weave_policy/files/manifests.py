@@ -103,6 +103,8 @@ def objects_in(raw: object, path: Path = ()) -> Iterator[Found]:
     kind, items = raw.get("kind"), raw.get("items")
     if not isinstance(kind, str) or not kind:
         raise Mistake((*path, "kind"), "the object has no kind, or that is not text")
+    if isinstance(items, dict) and kind.endswith("List"):
+        raise Mistake((*path, "items"), "a list is needed; each item begins with a dash")
     if isinstance(items, list) and kind not in _API_VERSIONS:
         # The API server's own lists name the kind only once.
         common = {"apiVersion": raw.get("apiVersion"), "kind": kind.removesuffix("List")}
@@ -157,7 +159,7 @@ def _is_policy(path: Path, raw: Mapping[str, Any]) -> bool:
     has_form = isinstance(spec, dict) and ("podSelector" in spec or "policyTypes" in spec)
     # Other projects have kinds of the same or a similar name.
     if "." in group and not _similar(group[:100], _GROUPS, 0.85):
-        return kind in _API_VERSIONS and has_form and "k8s" in group
+        return kind in _API_VERSIONS and has_form
     if kind in _API_VERSIONS:
         return True
     if kind in ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"):
