@@ -74,8 +74,8 @@ def test_disturbed_paths_of_other_nodes_are_shown_between_reachable_nodes() -> N
     cluster = read(ANSWERS, documents)
 
     assert cluster.limits == (Limit(N2, N1, 1300),)
-    text = "the direct path to or from n1 carries only packets up to 1300 bytes"
-    assert Problem("n2", text) in cluster.problems
+    text = "the direct path to or from n2 carries only packets up to 1300 bytes"
+    assert Problem("router", text) in cluster.problems
 
 
 def test_path_that_both_ends_report_is_one_problem() -> None:
@@ -87,7 +87,7 @@ def test_path_that_both_ends_report_is_one_problem() -> None:
     found = read(Answers(gossip=gossip), documents).problems
 
     assert found == (
-        Problem("n2", "the direct path to or from n1 carries no packets"),
+        Problem("router", "the direct path to or from n2 carries no packets"),
         Problem("n3", "the direct path to or from n2 carries only packets up to 1300 bytes"),
     )
 
@@ -100,7 +100,7 @@ def test_faulty_path_of_this_node_is_not_repeated_from_the_other_end() -> None:
 
     found = read(answers, Documents(paths={N2: paths(N1)})).problems
 
-    assert [each for each in found if each.part == "n2"] == []
+    assert [each for each in found if "the direct path" in each.text] == []
 
 
 def test_problems_name_their_service_or_node() -> None:

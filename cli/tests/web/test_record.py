@@ -10,10 +10,12 @@ from dataclasses import replace
 
 import pytest
 
+from weave_cli.sources.answers import Answers
 from weave_cli.web.events import SETTLE_S, Journal
 from weave_cli.web.history import History
 from weave_cli.web.live import Live
 from weave_cli.web.model import Cluster, Limit, Problem
+from weave_cli.web.problems import problems
 from weave_cli.web.recorder import Recorder
 from weave_cli.web.testing.simulated import SimulatedCluster
 from weave_cli.web.traffic import MAX_KINDS, Minute, Traffic
@@ -75,6 +77,19 @@ async def test_path_is_solved_only_when_it_works_again(cut: tuple[int, int]) -> 
 
     assert events(relayed, isolated) == [("fault", "n3", "the node is unreachable")]
     assert f"solved: {relayed.problems[0].text}" in repairs(relayed, isolated, healthy)
+
+
+@pytest.mark.parametrize("step", [1, -1])
+async def test_path_is_not_solved_when_only_its_other_end_reports_it(step: int) -> None:
+    healthy, relayed, isolated = await states()
+    n1, _, n3 = healthy.nodes
+    early = replace(healthy, limits=(Limit(n3.peer, n1.peer, 0),))
+    early = replace(early, problems=tuple(problems(Answers(), early, {})))
+
+    assert len(early.problems) == 1
+    assert repairs(*(early, relayed)[::step]) == []
+    assert repairs(early, isolated) == []
+    assert repairs(early, healthy) == [f"solved: {early.problems[0].text}"]
 
 
 async def test_path_is_not_solved_while_the_router_tries_it_anew() -> None:

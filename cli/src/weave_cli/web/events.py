@@ -72,11 +72,11 @@ def _problems(cluster: Cluster) -> dict[Problem, None]:
 
 def _concerned(problem: Problem, cluster: Cluster) -> frozenset[str]:
     """The peers whose loss would also take this problem off the list."""
-    if problem.part == "router":
-        return frozenset(path.peer for path in cluster.paths if path.fault)
-    own = {node.peer for node in cluster.nodes if node.name == problem.part}
+    is_own = problem.part == "router"
+    own = {e.peer for e in cluster.nodes if (e.is_self if is_own else e.name == problem.part)}
     ends = ({limit.source, limit.destination} for limit in cluster.limits)
-    return frozenset(own.union(*(each for each in ends if each & own)))
+    faulty = (path.peer for path in cluster.paths if is_own and path.fault)
+    return frozenset(own.union(faulty, *(each for each in ends if each & own)))
 
 
 def _nodes(before: Cluster, after: Cluster, time_s: float) -> Iterator[Event]:

@@ -86,8 +86,10 @@ def _paths(cluster: Cluster) -> Iterator[Problem]:
             continue
         mtu = min(limit.mtu for limit in limits)
         extent = f"only packets up to {mtu} bytes" if mtu else "no packets"
-        one, other = (node.name for node in cluster.nodes if node.peer in ends)
-        yield Problem(other, f"the direct path to or from {one} carries {extent}")
+        nodes = sorted((e for e in cluster.nodes if e.peer in ends), key=lambda e: e.is_self)
+        # This node's router takes the problem over as soon as it has noticed the fault itself.
+        part = "router" if own in ends else nodes[1].name
+        yield Problem(part, f"the direct path to or from {nodes[0].name} carries {extent}")
 
 
 def _by_ends(limits: Iterable[Limit]) -> Mapping[frozenset[str], list[Limit]]:
