@@ -477,6 +477,18 @@ async def test_matrix_follows_a_new_policy(browser: Browser, monkeypatch) -> Non
         await browser.until("!document.querySelector('[aria-label=Reason]')")
 
 
+async def test_cell_does_not_keep_the_verdict_of_an_earlier_click(browser: Browser) -> None:
+    async with opened(browser, 3) as page:
+        page.cluster.most_verdicts = 10
+        await browser.evaluate(submit(".ports"))
+        await browser.until("document.querySelector('.verdict.empty')")
+
+        await browser.evaluate("document.querySelector('.verdict.empty').click()")
+
+        await browser.until("document.querySelector('[aria-label=Reason] strong.good')")
+        await browser.until("document.querySelector('.verdict.empty[aria-pressed=true]')")
+
+
 async def test_each_pair_of_a_large_namespace_is_on_some_page(browser: Browser) -> None:
     async with opened(browser, 30, {f"shop/w{n:02}": ("shop/w00", 80) for n in range(19)}):
         await browser.evaluate(submit(".ports"))

@@ -120,6 +120,17 @@ async def test_large_workloads_are_not_guessed_and_a_click_decides() -> None:
     assert (examined.cell.is_partial, examined.source) == (True, "shop/web-49")
 
 
+async def test_too_few_questions_for_all_cells_still_decide_most() -> None:
+    pods = [replica(name, number) for name in "abcdefgh" for number in range(2)]
+    cluster = Judged(pods, lambda *_: True)
+    cluster.most_verdicts = 300
+
+    found = await matrix(cluster, 80, [])
+
+    assert sum(each.is_allowed is True for row in found.rows for each in row) >= 300 // 4
+    assert cluster.asked <= 300
+
+
 async def test_npc_that_is_down_is_asked_once_and_named() -> None:
     def down(*_: object) -> bool:
         raise NotAnswering("npc is down", grpc.StatusCode.UNAVAILABLE, "")

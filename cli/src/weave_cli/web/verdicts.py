@@ -44,32 +44,31 @@ class _Unknown(Exception):
 
 
 class Judge:
-    """Counts its questions in `asked`. After a fault of npc it asks no more."""
+    """Asks as many questions as the source allows. After a fault of npc it asks no more."""
 
     def __init__(self, source: Source, port: int) -> None:
         self._source = source
         self._port = port
         self._fault = ""
-        self.asked = 0
+        self._left = source.most_verdicts
 
-    async def cell(self, sources: Sequence[Pod], destinations: Sequence[Pod], most: int) -> Cell:
-        """Asks about `most` questions at most."""
+    async def cell(self, sources: Sequence[Pod], destinations: Sequence[Pod]) -> Cell:
+        """Returns the verdict for two lists of pods."""
         found: dict[bool, Example] = {}
-        limit = self.asked + most
         try:
             for ones, others in _alike_ends(sources, destinations):
-                await self._compare(ones, others, found, limit)
+                await self._compare(ones, others, found)
                 if len(found) > 1:
                     return Cell(None, is_partial=True, examples=(found[False], found[True]))
         except _Unknown as error:
             return Cell(None, doubt=str(error), examples=tuple(found.values()))
         if not found:
-            return Cell(None, doubt="no two pods share an address family", has_pairs=False)
+            return Cell(None, doubt="there are no two pods of one family", has_pairs=False)
         [example] = found.values()
         return Cell(example.is_allowed, examples=(example,))
 
     async def _compare(
-        self, ones: Sequence[str], others: Sequence[str], found: dict[bool, Example], limit: int
+        self, ones: Sequence[str], others: Sequence[str], found: dict[bool, Example]
     ) -> None:
         """The pods of each side differ only by their addresses, which an ipBlock can tell apart.
 
@@ -83,19 +82,19 @@ class Judge:
                 return
             if one == other:
                 continue
-            refusing = await self._ask(one, other, found, limit)
+            refusing = await self._ask(one, other, found)
             admitted += [one] * ("ingress" not in refusing)
             reached += [other] * ("egress" not in refusing)
         if True not in found:
             for one, other in product(admitted, reached):
-                if one != other and not await self._ask(one, other, found, limit):
+                if one != other and not await self._ask(one, other, found):
                     return
 
-    async def _ask(self, one: str, other: str, found: dict[bool, Example], limit: int) -> set[str]:
+    async def _ask(self, one: str, other: str, found: dict[bool, Example]) -> set[str]:
         """Returns the directions that deny. Raises _Unknown."""
-        if self._fault or self.asked >= limit:
+        if self._fault or not self._left:
             raise _Unknown(self._fault or "there are too many pods to ask npc about each")
-        self.asked += 1
+        self._left -= 1
         try:
             verdict = await self._source.verdict(one, other, self._port)
         except NotFound as error:

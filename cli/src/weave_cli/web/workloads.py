@@ -66,11 +66,10 @@ async def matrix(
     )
     pods[OUTSIDE.name] = [OUTSIDE]
     judge, cells = Judge(source, port), {}
-    # Small workloads leave the rest of their questions to the large ones.
+    # The questions may not last for all cells, so the small workloads come first.
     pairs = sorted(product(sources, destinations), key=lambda e: len(pods[e[0]]) * len(pods[e[1]]))
-    for done, (one, other) in enumerate(pairs):
-        share = (source.most_verdicts - judge.asked) // (len(pairs) - done)
-        cells[one, other] = await judge.cell(pods[one], pods[other], share)
+    for one, other in pairs:
+        cells[one, other] = await judge.cell(pods[one], pods[other])
     return Matrix(
         sources,
         destinations,
@@ -100,7 +99,7 @@ async def examine(
     ones, others = pods_of(one), pods_of(other)
     cell = None
     if ones and others:
-        cell = await Judge(source, port).cell(ones, others, source.most_verdicts)
+        cell = await Judge(source, port).cell(ones, others)
     if cell and cell.examples:
         one, other = cell.examples[0].source, cell.examples[0].destination
     else:

@@ -87,8 +87,8 @@ const table = (matrix, read, chosen, actions) => html`
             ${matrix.destinations.map((to, column) => {
               const cell = matrix.rows[row][column];
               const isChosen = chosen.words?.[0] === from && chosen.words[1] === to;
-              // A click asks npc again, and more often than the whole table may.
-              const examined = isChosen && (chosen.read > read || cell.doubt) && chosen.answer?.cell;
+              // A click asks npc again, so its answer counts until the next table arrives.
+              const examined = isChosen && chosen.read > read && chosen.answer?.cell;
               return html`<td>${verdict(examined || cell, from, to, isChosen, actions)}</td>`;
             })}
           </tr>`)}
