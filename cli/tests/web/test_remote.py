@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext
 from pathlib import Path
 
 import pytest
 
 from services.remote.tests.place import Place
+from weave.diagnosis.v1.diagnosis_pb2 import WhyResponse
 from weave.npc.v1 import npc_pb2
 from weave_cli.web.access import Access, Pace
 from weave_cli.web.cluster_flows import cluster_flows
@@ -51,6 +52,26 @@ async def test_node_that_does_not_answer_gives_the_same_problems_again(access: A
 
     assert first.problems == second.problems
     assert ["no answer from 127.0.0.2:" in each.text for each in first.problems] == [True]
+
+
+@pytest.mark.parametrize("faulty", ["127.0.0.1", "127.0.0.2"])
+async def test_examine_shows_the_fault_that_the_node_of_either_end_finds(
+    access: Access, monkeypatch: pytest.MonkeyPatch, faulty: str
+) -> None:
+    def diagnose(address: str, _: object) -> WhyResponse:
+        if address.startswith(faulty):
+            return WhyResponse(verdict=WhyResponse.VERDICT_FAILS, conclusion=["It fails."])
+        return WhyResponse(verdict=WhyResponse.VERDICT_NO_FAULT_FOUND)
+
+    hosts = {"shop/web": "127.0.0.1", "shop/db": "127.0.0.2"}
+    monkeypatch.setattr(NodeSource, "_near", lambda _, pod: access.to(hosts[pod]))
+    monkeypatch.setattr(Access, "node", lambda own: nullcontext(own.address))
+    monkeypatch.setattr("weave_cli.web.node_source.diagnose", diagnose)
+
+    async with access.fast() as fast:
+        text = await NodeSource(access, fast, Follower(fast)).why("shop/web", "shop/db", 80)
+
+    assert "It fails." in text
 
 
 async def test_connection_between_two_nodes_is_counted_once(node: FakeNode, access: Access) -> None:
