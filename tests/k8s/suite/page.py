@@ -104,6 +104,12 @@ async def assert_is_right(cluster, tab, shop, picture):
     assert "The connection fails" in told
     assert [len(failures(cluster, [each], stores[:1], "fetch")) for each in tills] == [0, 1]
 
+    far = next(e for e in stores if e["spec"]["nodeName"] != tills[1]["spec"]["nodeName"])
+    one, other = (f"default/{each['metadata']['name']}" for each in (tills[1], far))
+    await tab.evaluate(submit('[aria-label="One connection"]', **{"from": one, "to": other}))
+    await until(tab, f"document.querySelector('{EXAMINED} pre')?.innerText.includes({other!r})")
+    assert "The connection fails" in await tab.evaluate(text_of(f"{EXAMINED} pre"))
+
 
 async def test_page_outlives_a_rollout(cluster, tab, shop):
     before = {pod["metadata"]["uid"] for pod in agents(cluster)}
