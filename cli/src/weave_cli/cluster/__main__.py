@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
 import os
 import signal
@@ -29,7 +30,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         if signal.getsignal(each) is signal.SIG_DFL:
             signal.signal(each, signal.default_int_handler)
     # For the objects of a large cluster, the search for cycles takes longer than parsing them.
+    # Python would also make one at its exit.
     gc.set_threshold(1_000_000)
+    atexit.register(gc.freeze)
     kubectl = Kubectl(options.kubeconfig, options.context, options.user, options.kubectl_options)
     try:
         if options.command == "cleanup":
