@@ -210,7 +210,10 @@ def test_api_server_must_answer_in_tls(tmp_path):
         assert isinstance(cut.exception(), OSError)
 
 
-@pytest.mark.parametrize(("policy", "result"), [("NetworkPolicy net/allow-all", "?"), ("", "FAIL")])
+@pytest.mark.parametrize(
+    ("policy", "result"),
+    [("NetworkPolicy net/allow-all", "?"), ("", "FAIL"), pytest.param(None, "FAIL", id="no npc")],
+)
 def test_open_port_is_a_fault_unless_a_policy_of_the_user_allows_it(
     world, cluster, node, policy, result
 ):
@@ -219,5 +222,7 @@ def test_open_port_is_a_fault_unless_a_policy_of_the_user_allows_it(
     world.fault = lambda _, kind, *__: "it passes" * (kind == "blocked")
     direction = {"name": "ingress", "allowed": True, "policy": policy}
     node.answers["npc", "Explain"] = ExplainResponse(allowed=True, directions=[direction])
+    if policy is None:
+        node.down("npc")
 
     assert world.check()[1]["policy"] == result

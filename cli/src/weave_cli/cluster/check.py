@@ -22,7 +22,7 @@ from weave_cli.diagnosis.why import group
 from weave_cli.diagnosis.why.printing import is_fault
 from weave_cli.migration.objects import Cluster, full_name, variables
 from weave_cli.sources import diagnosis
-from weave_client import ANSWER_TIMEOUT_S, Node, errors_of
+from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_kubernetes.answers import Object
 from weave_kubernetes.survey import prefixes
 
@@ -287,8 +287,12 @@ class _Run:
         request = ExplainRequest(
             source=full_name(leak.source), destination=leak.address, port=leak.port
         )
-        with errors_of("npc"):
-            directions = node.npc.Explain(request, timeout=ANSWER_TIMEOUT_S).directions
+        try:
+            with errors_of("npc"):
+                directions = node.npc.Explain(request, timeout=ANSWER_TIMEOUT_S).directions
+        except ServiceError:
+            # An npc that does not answer has not enforced the new policy either.
+            return
         for each in directions:
             is_foreign = each.policy and self._rig.name not in each.policy
             if each.name == "ingress" and each.allowed and is_foreign:
