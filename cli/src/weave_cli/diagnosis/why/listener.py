@@ -22,7 +22,7 @@ def steps(case: Case, sandbox: Sandbox) -> Iterator[Step]:
         return
     yield from firewall(sandbox)
     chains = ", ".join(view.chains)
-    # Without `first`, nobody could look into the pod.
+    # The view has no first hop if the command may not enter the pod.
     if case.protocol not in _PROTOCOLS or not view.HasField("first"):
         return
     same = [each for each in view.listeners if each.protocol == case.protocol]

@@ -307,7 +307,7 @@ def _recorded_resolver(
         elif link.port == 53:
             elsewhere.add(known.of(link.source))
     # The DNS pods themselves ask their upstream resolvers.
-    popular = (each for each in clients if len(clients[each]) > len(elsewhere - {each[0]}))
+    popular = (e for e in clients if len(clients[e]) > len(elsewhere) - (e[0] in elsewhere))
     for name, number in sorted(popular, key=lambda each: (-len(clients[each]), each)):
         for service, _ in known.services(name):
             ways = zip(service.ports, service.targets_in(known.running[name]), strict=True)
