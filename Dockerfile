@@ -61,7 +61,7 @@ RUN apt-get update -q \
  && apt-get clean \
  && rm -rf /var/lib/apt/lists /var/log/* /var/cache/* /usr/share/doc /usr/share/man /usr/share/locale /usr/share/info \
       /var/lib/dpkg/*-old /usr/local/bin/pip* /usr/local/lib/python3.15/site-packages/pip*
-COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve images/finish-migration \
+COPY images/make-users images/make-folders images/start-router images/start-npc images/start-sleeve \
      images/cleanup /usr/libexec/weave/
 # Router and npc start as users of their own, and Kubernetes grants no ambient capabilities. A setpriv that only the
 # service's group may run hands them on, and forbids any further gain.

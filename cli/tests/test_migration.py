@@ -307,7 +307,6 @@ def test_check_keeps_the_mtu_that_flannel_was_given(migration):
     assert yaml.safe_load(migration("check", **flannel(vxlan(MTU=1400)))[1])["mtu"] == 1350
 
 
-CALICO = {"image": "rancher/hardened-calico:v3"}
 PROXY_POD = item(
     "kube-proxy-a",
     spec={"containers": [{"name": "kube-proxy", "command": ["kube-proxy", "--proxy-mode=ipvs"]}]},
@@ -330,7 +329,6 @@ MASQUERADER = daemonset("masq", {"image": "networking/ip-masq-agent:v2"})
         ({"configmaps": proxy(mode="ipvs")}, "REVIEW", "IPVS"),
         ({"pods": [PROXY_POD]}, "REVIEW", "IPVS"),
         (flannel({"Network": "10.244.0.0/16"}), "STOP", "backend udp"),
-        (flannel(vxlan(), beside=[CALICO]), "STOP", "Canal is not supported"),
         (flannel(vxlan(Port=9999)), "STOP", "port 9999"),
         (flannel(vxlan(Type="host-gw"), ["--iface", "wg0"]), "STOP", "InternalIP"),
         ({"nodes": [node("a", version="v1.29.4")]}, "REVIEW", "cordon all Nodes"),
@@ -407,7 +405,7 @@ def test_check_judges_nodes_in_each_family(migration):
 @pytest.mark.parametrize(
     ("words", "objects", "cause"),
     [
-        ([], {"daemonsets": []}, "no DaemonSet has the image"),
+        ([], {"daemonsets": []}, "runs none of these networks: Weave Net, "),
         ([], {"daemonsets": [weave_net(IPALLOC_RANGE={})]}, "give it with --from"),
         ([], flannel([]), "cannot read net-conf.json"),
         (["--range", "ten"], {}, "--range: "),

@@ -10,8 +10,9 @@ from weave_cli.__main__ import main
 from weave_cli.console.failure import Unusable
 from weave_cli.migration.switch import Switch
 from weave_cli.sources.kubectl import Kubectl
-from weave_kubernetes.k3s import start_of
-from weave_kubernetes.migration import ANNOTATION, K3S_ANNOTATION, LABEL
+from weave_kubernetes.migration import ANNOTATION, LABEL
+from weave_kubernetes.old_networks.k3s import ANNOTATION as K3S_ANNOTATION
+from weave_kubernetes.old_networks.k3s import start_of
 
 WIDE = ("--kube-proxy-arg", "cluster-cidr=10.40.0.0/14")
 OFF = ("--flannel-backend", "none", "--disable-network-policy", "true")

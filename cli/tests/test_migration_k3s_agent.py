@@ -12,7 +12,8 @@ from weave.router.v1 import router_pb2
 from weave_cli.sidecar import migration
 from weave_client import Node
 from weave_client.testing.node import FakeNode
-from weave_kubernetes.migration import ANNOTATION, K3S_ANNOTATION, LABEL
+from weave_kubernetes.migration import ANNOTATION, LABEL
+from weave_kubernetes.old_networks.k3s import ANNOTATION as K3S_ANNOTATION
 from weave_kubernetes.testing.fixtures import server
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.testing.waiting import eventually

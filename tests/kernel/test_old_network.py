@@ -56,7 +56,8 @@ def test_bridge_that_passes_no_policy_is_named(host: Netns, start: str, tables: 
 def test_kernel_takes_the_rules_for_both_families(host: Netns) -> None:
     both = Prefix.parse("10.244.0.0/16"), Prefix.parse("fd00:10::/56")
     options = ruleset.RulesetOptions(
-        old=OldNetwork(both, frozenset({"flannel-v6.1"})), features=RULES
+        old=OldNetwork(both, frozenset({"flannel-v6.1"}), (), ("cali*", "cni0"), ("weave",)),
+        features=RULES,
     )
 
     host.run("nft", ruleset.replacement(ruleset.text(options), ()))
@@ -155,6 +156,26 @@ def test_legacy_rules_stay_unless_a_migration_ends(host: Netns, tmp_path: Path) 
     old.sh("ip link delete vethwepl1234567")
 
     assert old.state() == before
+
+
+def test_folders_go_only_when_a_migration_ends(host: Netns, tmp_path: Path) -> None:
+    old, root = OldHost(host, "flannel", tmp_path), tmp_path / "host"
+    theirs = ["run/flannel", "var/lib/cni/flannel", "var/lib/cni/networks/cbr0"]
+    others = ["var/lib/cni/networks/podman"]
+    for name in theirs + others:
+        (root / name).mkdir(parents=True)
+
+    def left():
+        old.remove_legacy_rules(f"HOST_ROOT={root}")
+        return [name for name in theirs + others if (root / name).exists()]
+
+    assert left() == theirs + others
+    old.store_ranges()
+    old.sh("ip link add cni0 type bridge; ip address add 10.244.1.1/24 dev cni0")
+    old.sh("ip link add pod master cni0 type veth")
+    assert left() == theirs + others
+    old.sh("ip link delete pod")
+    assert left() == others
 
 
 # The last rule is where some releases of kube-router have it.

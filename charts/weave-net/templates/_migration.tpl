@@ -1,6 +1,6 @@
 {{/* The move from Weave Net or flannel (docs/migration.md). Without a cluster, `lookup` finds nothing and the agents protect the pods. */}}
 
-{{/* Which old network the DaemonSet in the argument runs, if any. The patterns are those of weave_kubernetes.migration. */}}
+{{/* Which old network the DaemonSet in the argument runs, if any. The patterns are those of weave_kubernetes.old_networks. */}}
 {{- define "weave-net.oldNetwork" -}}
 {{- $found := "" }}
 {{- range $container := dig "spec" "template" "spec" "containers" list . }}
@@ -64,7 +64,7 @@
 {{- end }}
 {{- end }}
 
-{{/* The Nodes whose agent reports the part of k3s in the argument (weave_kubernetes.migration). */}}
+{{/* The Nodes whose agent reports the part of k3s in the argument (weave_kubernetes.old_networks.k3s). */}}
 {{- define "weave-net.nodesWithK3s" -}}
 {{- $names := list }}
 {{- range dig "items" list (lookup "v1" "Node" "" "") }}
@@ -73,7 +73,7 @@
 {{- join ", " $names }}
 {{- end }}
 
-{{/* A server of k3s whose arguments do not match the pattern in the argument (weave_kubernetes.k3s). */}}
+{{/* A server of k3s whose arguments do not match the pattern in the argument (weave_kubernetes.old_networks.k3s). */}}
 {{- define "weave-net.k3sServerWithout" -}}
 {{- $found := "" }}
 {{- range dig "items" list (lookup "v1" "Node" "" "") }}

@@ -140,12 +140,14 @@ spec:
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
         {{- end }}
         {{- if $finishes }}
-        # Only in the upgrade that finishes a migration: removes flannel's folders, and old rules in iptables-legacy.
+        # Only in the upgrade that finishes a migration: removes the old network's folders, and its rules in iptables-legacy.
         - name: finish
           image: {{ include "weave-net.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [/usr/libexec/weave/finish-migration]
+          command: [python3, -m, weave_router.legacy_rules]
           env:
+            - {name: HOST_ROOT, value: /host}
+            - {name: XTABLES_LOCKFILE, value: /host/run/xtables.lock}
             {{- if and $k3s (include "weave-net.nodesWithK3s" "policies") }}
             - {name: K3S_POLICIES, value: "true"}
             {{- end }}
@@ -156,7 +158,7 @@ spec:
           volumeMounts:
             - {name: state, mountPath: /var/lib/weave, readOnly: true}
             - {name: host-run, mountPath: /host/run}
-            - {name: cni-state, mountPath: /var/lib/cni}
+            - {name: cni-state, mountPath: /host/var/lib/cni}
         {{- end }}
       containers:
         - name: gossip

@@ -1,9 +1,7 @@
 """The values `name`, `port` and `migration.from`. test_upgrade.py has what needs a cluster."""
 
 import json
-import os
 import re
-import subprocess
 
 import pytest
 
@@ -72,44 +70,11 @@ def test_notes_give_the_next_step():
     assert "older pods have no network" not in text
 
 
-@pytest.mark.parametrize("is_migrating", [True, False])
-def test_init_container_removes_folders_only_during_a_migration(tmp_path, is_migrating):
-    old = ["host/run/flannel", "var/lib/cni/flannel", "var/lib/cni/networks/cbr0"]
-    others = ["var/lib/cni/networks/podman", "var/lib/weave/cni"]
-    for name in old + others:
-        (tmp_path / name).mkdir(parents=True)
-    if is_migrating:
-        (tmp_path / "var/lib/weave/cni/old-plugin-1").touch()
-    # In place of the removal of rules. Its failure must not stop the agent.
-    (tmp_path / "python3").symlink_to("/bin/false")
-
-    script = CHART.parents[1] / "images/finish-migration"
-    subprocess.run([script, tmp_path], env={"PATH": f"{tmp_path}:{os.defpath}"}, check=True)
-
-    left = [name for name in old + others if (tmp_path / name).exists()]
-    assert left == (others if is_migrating else old + others)
-
-
-def test_init_container_keeps_the_folders_of_running_old_pods(tmp_path):
-    for name in (
-        "var/lib/weave/cni/old-plugin-1",
-        "sys/class/net/cni0/brif/veth1",
-        "host/run/flannel",
-    ):
-        (tmp_path / name).mkdir(parents=True)
-    (tmp_path / "python3").symlink_to("/bin/true")
-
-    script = CHART.parents[1] / "images/finish-migration"
-    subprocess.run([script, tmp_path], env={"PATH": f"{tmp_path}:{os.defpath}"}, check=True)
-
-    assert (tmp_path / "host/run/flannel").exists()
-
-
 @pytest.mark.parametrize(("old", "is_rendered"), [("", True), ("10.32.0.0/12", False)])
 def test_cleanup_is_rendered_without_a_cluster(old, is_rendered):
     items = render(BESIDE | {"migration": {"from": old, "cleanUp": True}})
 
-    assert ("/usr/libexec/weave/finish-migration" in str(items)) is is_rendered
+    assert ("weave_router.legacy_rules" in str(items)) is is_rendered
 
 
 @pytest.mark.parametrize(

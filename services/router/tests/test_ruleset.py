@@ -39,7 +39,13 @@ def of_link(link: str, text: str) -> frozenset[tuple[str, Prefix]]:
 
 
 ROUTED = prefixes("192.168.0.0/16 172.20.0.0/16 fd77::/48")
-OLD = OldNetwork(prefixes("10.244.0.0/16 fd44::/56"), frozenset({"flannel.1"}), ("eth0",))
+OLD = OldNetwork(
+    prefixes("10.244.0.0/16 fd44::/56"),
+    frozenset({"flannel.1"}),
+    ("eth0",),
+    ("weave", "cni0"),
+    ("weave",),
+)
 GATEWAYS = of_link("vethwepl1", "192.0.2.0/24 2001:db8::/64")
 SUBNETS = of_link("vethwepl2", "10.40.1.0/24 fd00:40::/64") | of_link("vethwepl3", "10.40.1.0/24")
 NODES = node_addresses.Rules(prefixes("192.168.2.2 fd00:2::2"), (6443,))

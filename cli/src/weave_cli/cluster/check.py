@@ -20,10 +20,11 @@ from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
 from weave_cli.diagnosis.why import group
 from weave_cli.diagnosis.why.printing import is_fault
-from weave_cli.migration.objects import Cluster, full_name, variables
+from weave_cli.migration.objects import Cluster
 from weave_cli.sources import diagnosis
 from weave_client import ANSWER_TIMEOUT_S, Node, ServiceError, errors_of
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import full_name, variables
 from weave_kubernetes.survey import prefixes
 
 OPTIONAL = (

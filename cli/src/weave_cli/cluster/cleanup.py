@@ -13,10 +13,11 @@ from typing import Any
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import say, warn
 from weave_cli.console.text import printable
-from weave_cli.migration.objects import Cluster, full_name
+from weave_cli.migration.objects import Cluster
 from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes import cleanup
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import full_name
 from weave_model.footprint import DEFAULT_PORT, VARIABLE, Footprint
 
 PAUSE_S = 2.0

@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from weave_cli.diagnosis.egress import FAILED, REACHED, Entry, by_title, few, holders
-from weave_cli.migration.objects import variables
 from weave_cli.sources.answers import OWN
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import variables
 
 _LACKS = "where the pods leave with the address of the node: an agent is not updated yet"
 

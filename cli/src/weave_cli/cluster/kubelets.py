@@ -11,10 +11,10 @@ from datetime import datetime
 from weave_cli.cluster import runtime
 from weave_cli.cluster.agents import Agents, addresses
 from weave_cli.console.failure import Unusable
-from weave_cli.migration import nodes
-from weave_cli.migration.objects import Cluster, full_name
-from weave_kubernetes import shared_addresses
+from weave_cli.migration.objects import Cluster
+from weave_kubernetes import objects, shared_addresses
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import full_name
 from weave_kubernetes.survey import prefixes
 
 # A kubelet gives up a call to its runtime after this time.
@@ -108,7 +108,7 @@ def _addresses(node: Object) -> list[str]:
     """Those that the mesh dials. A silent Node has none: a new machine may have them now."""
     if _condition(node, "Ready", "Unknown"):
         return []
-    found = nodes.addresses(node, "InternalIP") or nodes.addresses(node, "ExternalIP")
+    found = objects.addresses(node, "InternalIP") or objects.addresses(node, "ExternalIP")
     return [str(each).partition("/")[0] for each in found]
 
 

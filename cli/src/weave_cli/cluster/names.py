@@ -9,8 +9,8 @@ from typing import NamedTuple
 from weave_cli.cluster.agents import Agents, addresses, is_ready, selector
 from weave_cli.console.failure import Unusable
 from weave_cli.console.terminal import warn
-from weave_cli.migration.objects import full_name
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import full_name
 from weave_model.domain import as_domain
 
 _SHORT = {

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from weave_cli.migration.objects import pod_spec
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import ANNOTATION
+from weave_kubernetes.objects import pod_spec
 from weave_runtime.configuration.variable_names import HARMLESS
 
 HIDDEN = "REDACTED"

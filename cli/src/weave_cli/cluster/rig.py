@@ -12,8 +12,8 @@ from importlib.resources import files
 from weave_cli.cluster import probe, runtime
 from weave_cli.cluster.agents import Agents, addresses, obstacle
 from weave_cli.console.failure import Unusable
-from weave_cli.migration.objects import containers
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import containers
 from weave_model.trials import CHECK_LABEL
 
 LABEL = CHECK_LABEL

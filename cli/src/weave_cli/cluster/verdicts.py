@@ -10,8 +10,8 @@ from typing import NamedTuple
 from weave_cli.cluster import egress
 from weave_cli.cluster.agents import addresses
 from weave_cli.cluster.status import Summary, egress_entries
-from weave_cli.migration.objects import names
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import names
 
 
 class Result(enum.Enum):

@@ -5,18 +5,22 @@ from __future__ import annotations
 import argparse
 import functools
 import textwrap
+from dataclasses import replace
 
 import yaml
 
 from weave_cli.console.failure import Unusable
 from weave_cli.console.text import printable
-from weave_cli.migration import k3s, old
+from weave_cli.migration import old
 from weave_cli.migration.objects import Cluster
 from weave_cli.migration.status import status
-from weave_cli.migration.traps import Level, find_traps, why_k3s_cannot_move
+from weave_cli.migration.traps import find_traps, has_ipvs, why_k3s_cannot_move
 from weave_cli.migration.values import chart_values, new_ranges
 from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import full_name
+from weave_kubernetes.old_networks import k3s
+from weave_kubernetes.old_networks.form import Finding, Level, Sight, Unreadable
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.prefix import Prefix
 from weave_model.usable import parse_range
@@ -43,38 +47,41 @@ def _check(
     kubectl: Kubectl, previous: tuple[Prefix, ...], wanted: tuple[Prefix, ...]
 ) -> tuple[str, int]:
     cluster = _read_cluster(kubectl)
-    network = _read_network(kubectl, cluster, previous)
-    if network.kind == old.K3S and (stop := why_k3s_cannot_move(cluster)):
-        return _comment(f"{Level.STOP.name}: {stop}"), 1
+    network, daemonset = old.find(cluster)
+    if network is k3s.NETWORK and (stop := why_k3s_cannot_move(cluster)):
+        return _finding(Finding(Level.STOP, stop)), 1
     proxy = kubectl.objects("configmaps", "kube-system", "kube-proxy")
-    survey = _read_survey(kubectl, cluster, proxy)
-    policies = [
-        *kubectl.objects("networkpolicies.networking.k8s.io"),
-        *kubectl.objects("clusternetworkpolicies.policy.networking.k8s.io"),
-    ]
-    ranges = new_ranges(network.ranges, wanted or prefixes(cluster.own("IPALLOC_RANGE")), survey)
-    traps = find_traps(network, ranges, cluster, survey, policies, proxy)
-    source = f"DaemonSet {network.name}" if network.name else "its flannel; see docs/k3s.md"
-    parts = [
-        _comment(f"Chart values for the move from {network.kind} ({source})."),
-        yaml.safe_dump(chart_values(network, ranges), sort_keys=False),
-        "\n#\n".join(_comment(f"{level.name}: {text}") for level, text in traps),
-    ]
-    return "\n".join(parts), int(any(level is Level.STOP for level, _ in traps))
-
-
-def _read_network(
-    kubectl: Kubectl, cluster: Cluster, previous: tuple[Prefix, ...]
-) -> old.OldNetwork:
-    if not cluster.old_daemonsets and k3s.runs_flannel(cluster.nodes):
-        return old.of_k3s(cluster.nodes, previous)
-    if cluster.moves_from_k3s:
-        raise Unusable("the flannel of k3s is already off: see `kubectl weave migration status`")
-    daemonset = old.find(cluster)
-    lookup = functools.cache(
-        functools.partial(_lookup, kubectl, daemonset["metadata"]["namespace"])
+    namespace = daemonset.get("metadata", {}).get("namespace", "")
+    sight = Sight(
+        agent=daemonset,
+        nodes=cluster.nodes,
+        pods=cluster.pods,
+        objects={each: kubectl.objects(each) for each in network.resources},
+        lookup=functools.cache(functools.partial(_lookup, kubectl, namespace)),
+        policies=kubectl.objects("networkpolicies.networking.k8s.io"),
+        has_ipvs=has_ipvs(proxy, cluster),
     )
-    return old.read(daemonset, lookup, cluster.nodes, previous)
+    try:
+        settings = network.read(sight)
+    except Unreadable as error:
+        raise Unusable(str(error)) from error
+    settings = replace(settings, ranges=previous or settings.ranges)
+    if not settings.ranges:
+        if stops := [each for each in network.check(sight) if each.level is Level.STOP]:
+            return "\n#\n".join(map(_finding, stops)), 1
+        raise Unusable(f"cannot read the pod CIDR of {full_name(daemonset)}: give it with --from")
+    survey = _read_survey(kubectl, cluster, proxy)
+    ranges = new_ranges(settings.ranges, wanted or prefixes(cluster.own("IPALLOC_RANGE")), survey)
+    tiered = kubectl.objects("clusternetworkpolicies.policy.networking.k8s.io")
+    sight = replace(sight, new_ranges=ranges)
+    traps = find_traps(network, settings, sight, cluster, survey, tiered)
+    source = f"DaemonSet {full_name(daemonset)}" if daemonset else "its flannel; see docs/k3s.md"
+    parts = [
+        _comment(f"Chart values for the move from {network.name} ({source})."),
+        yaml.safe_dump(chart_values(settings, ranges), sort_keys=False),
+        "\n#\n".join(map(_finding, traps)),
+    ]
+    return "\n".join(parts), int(any(each.level is Level.STOP for each in traps))
 
 
 def _read_cluster(kubectl: Kubectl) -> Cluster:
@@ -116,6 +123,12 @@ def _ranges(option: str, text: str) -> tuple[Prefix, ...]:
         return tuple(sorted(parse_range(each.strip()) for each in text.split(",") if each))
     except ValueError as error:
         raise Unusable(f"{option}: {error}") from error
+
+
+def _finding(finding: Finding) -> str:
+    """A command stays on one line, so that the operator can copy it."""
+    commands = (f"#     {printable(each)}" for each in finding.commands)
+    return "\n".join([_comment(f"{finding.level.name}: {finding.text}"), *commands])
 
 
 def _comment(text: str) -> str:

@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from weave_cli.migration.objects import is_ready, names
+from weave_cli.migration.objects import is_ready
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import names
 
 _SOME = 10
 # On the pods of our own network tests.

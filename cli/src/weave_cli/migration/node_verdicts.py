@@ -11,9 +11,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from weave_cli.migration.nodes import addresses
-from weave_cli.migration.objects import full_name
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import addresses, full_name
 from weave_kubernetes.survey import prefixes
 from weave_model.prefix import Prefix, coalesce, overlap, subtract
 

@@ -1,26 +1,19 @@
-"""What the Nodes say about their software and their addresses. No I/O."""
+"""What the Nodes say about their software. No I/O."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
 
-from weave_cli.migration.objects import is_ready, names
+from weave_cli.migration.objects import is_ready
 from weave_kubernetes.answers import Object
-from weave_kubernetes.survey import prefixes
-from weave_model.prefix import Prefix
+from weave_kubernetes.objects import names
 
 # Chart.yaml has the same. npc selects pods by spec.hostNetwork, which 1.27 and older refuse.
 OLDEST_KUBERNETES = (1, 29)
 _ADMISSION_POLICY = (1, 30)
 _OLDEST_LINUX = (5, 9)
 _SOME = 10
-
-
-def addresses(node: Object, *types: str) -> tuple[Prefix, ...]:
-    """Those of these types, such as InternalIP."""
-    found = node.get("status", {}).get("addresses", ())
-    return prefixes([each["address"] for each in found if each["type"] in types])
 
 
 def obstacles(nodes: Sequence[Object]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Reads fields of Kubernetes objects. No I/O."""
+"""Reads how the objects of a cluster show its agents and a migration. No I/O."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from weave_kubernetes.answers import Object
-from weave_kubernetes.migration import ANNOTATION, LABEL, old_network, old_pods
+from weave_kubernetes.migration import ANNOTATION, LABEL, old_pods
+from weave_kubernetes.objects import containers, variables
+from weave_kubernetes.old_networks import run_by
 from weave_model.prefix import Prefix
 
 # On a Node while `switch` works on it. Agents may write only the prefix weave-net.io/.
@@ -32,8 +34,8 @@ class Cluster:
 
     @property
     def old_daemonsets(self) -> list[Object]:
-        """Those of Weave Net and flannel."""
-        return list(filter(old_network, self.daemonsets))
+        """Those of the networks that a cluster can migrate from."""
+        return list(filter(run_by, self.daemonsets))
 
     @property
     def moves_from_k3s(self) -> bool:
@@ -48,22 +50,6 @@ class Cluster:
     def pods_in(self, ranges: Iterable[Prefix]) -> list[Object]:
         """The pods that use an address of these ranges."""
         return old_pods(self.pods, [ipaddress.ip_network(str(each)) for each in ranges])
-
-
-def pod_spec(item: Object) -> Object:
-    """Of a pod or of a DaemonSet."""
-    return dict(item["spec"].get("template", item)["spec"])
-
-
-def containers(item: Object) -> list[Object]:
-    """Of a pod or of a DaemonSet."""
-    return list(pod_spec(item)["containers"])
-
-
-def variables(item: Object) -> dict[str, str]:
-    """The variables with a value of their own. The first container that has one counts."""
-    given = [each for container in reversed(containers(item)) for each in container.get("env", ())]
-    return {each["name"]: each["value"] for each in given if each.get("value")}
 
 
 def is_ready(item: Object) -> bool:
@@ -85,20 +71,3 @@ def is_labelled(node: Object) -> bool:
 def is_interrupted(node: Object) -> bool:
     """Whether a switch of this node has begun and not ended."""
     return SWITCHING in node["metadata"].get("annotations", {})
-
-
-def full_name(item: Object) -> str:
-    """`shop/web`, or only the name of an object without a namespace."""
-    return "/".join(filter(None, map(item["metadata"].get, ("namespace", "name"))))
-
-
-def names(items: Iterable[Object], limit: int | None = None) -> str:
-    """`shop/db, shop/web and 3 more`."""
-    found = sorted(map(full_name, items))
-    more = len(found) - len(found[:limit])
-    return ", ".join(found[:limit]) + (f" and {more} more" if more else "")
-
-
-def joined(ranges: Iterable[Prefix]) -> str:
-    """The form of `migration.from` and of clusterCIDR."""
-    return ",".join(map(str, ranges))

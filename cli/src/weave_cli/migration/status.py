@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 
 from weave_cli.console.text import Columns, printable
-from weave_cli.migration import k3s
-from weave_cli.migration.objects import (
-    Cluster,
-    full_name,
-    is_interrupted,
-    is_labelled,
-    names,
-    state,
-)
+from weave_cli.migration.objects import Cluster, is_interrupted, is_labelled, state
 from weave_cli.migration.traps import why_k3s_cannot_move
 from weave_cli.migration.values import covering, new_ranges
+from weave_kubernetes.objects import full_name, names
+from weave_kubernetes.old_networks import k3s, run_by
 from weave_kubernetes.survey import Survey, prefixes
 
 _FROM = "WEAVE_MIGRATION_FROM"
@@ -91,9 +85,9 @@ def next_step(cluster: Cluster) -> str:
         return f"{_SWITCH} {full_name(rest[0])}, or --all"
     if old:
         return f"move the old pods off nodes without an agent: {names(old, _SOME)}"
-    if cluster.old_daemonsets:
-        return f"delete the old manifest, with the DaemonSet {names(cluster.old_daemonsets)}"
-    if cluster.moves_from_k3s and (step := k3s.restart_step(cluster)):
+    if network := next(filter(None, map(run_by, cluster.daemonsets)), None):
+        return f"{network.removal}, with the DaemonSet {names(cluster.old_daemonsets)}"
+    if cluster.moves_from_k3s and (step := k3s.restart_step(cluster.nodes)):
         return step
     return "finish with a helm upgrade that has --reuse-values --set migration.from="
 

@@ -13,20 +13,14 @@ from collections.abc import Callable, Sequence
 
 from weave_cli.console.failure import Failure, Unusable
 from weave_cli.console.terminal import say, warn
-from weave_cli.migration import drain, k3s
-from weave_cli.migration.objects import (
-    SWITCHING,
-    Cluster,
-    full_name,
-    is_interrupted,
-    is_labelled,
-    names,
-    state,
-)
+from weave_cli.migration import drain
+from weave_cli.migration.objects import SWITCHING, Cluster, is_interrupted, is_labelled, state
 from weave_cli.migration.status import next_step
 from weave_cli.sources.kubectl import Kubectl
 from weave_kubernetes.answers import Object
 from weave_kubernetes.migration import LABEL
+from weave_kubernetes.objects import full_name, names
+from weave_kubernetes.old_networks import k3s
 from weave_kubernetes.survey import prefixes
 
 # Tests the network of a node, and says what passed. Raises Failure.

@@ -2,71 +2,57 @@
 
 from __future__ import annotations
 
-import enum
 import re
 from collections.abc import Iterator, Sequence
 
-from weave_cli.migration import k3s, nodes, policies
-from weave_cli.migration.objects import Cluster, containers, full_name, joined, names, variables
-from weave_cli.migration.old import K3S, WEAVE_NET, OldNetwork
-from weave_cli.migration.values import PORT, covering, new_mtu
+from weave_cli.migration import nodes, policies
+from weave_cli.migration.objects import Cluster
+from weave_cli.migration.values import covering, new_mtu
 from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import containers, joined, names, variables
+from weave_kubernetes.old_networks import k3s
+from weave_kubernetes.old_networks.form import SOME, Finding, Level, OldNetwork, Settings, Sight
+from weave_kubernetes.old_networks.references import has_image
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.footprint import Footprint
 from weave_model.prefix import Prefix, overlap, subtract
 
-# The router keeps new pods away from these. 0 is the kernel's default, 8472.
-_GUARDED_PORTS = (0, 4789, 8472)
 _IPVS = re.compile(r"""(--proxy-mode[= ]|(?<!\w)mode["']?: *)["']?ipvs""")
 _OTHER_PLUGINS = r"multus|calico|cilium/cilium"
 _MESH_PLUGINS = r"istio.*/install-cni|linkerd/cni-plugin"
 _PROXY_HARM = "new pods lose their source address at Services, and policies misjudge them"
-_SOME = 10
-
-
-class Level(enum.IntEnum):
-    """STOP: must change before the install. REVIEW: only the operator can judge it."""
-
-    STOP = 0
-    REVIEW = 1
-    NOTE = 2
-
+_IPVS_UNTESTED = "kube-proxy uses IPVS. No test covers a move with it, so try a test cluster first."
 
 Trap = tuple[Level, str]
 
 
 def find_traps(
-    old: OldNetwork,
-    ranges: Sequence[Prefix],
+    network: OldNetwork,
+    old: Settings,
+    sight: Sight,
     cluster: Cluster,
     survey: Survey,
-    rules: Sequence[Object],
-    proxy: Sequence[Object],
-) -> list[Trap]:
-    """The gravest come first. `ranges` are the new ones, `rules` the network policies, and `proxy`
-    the ConfigMap of kube-proxy."""
-    if old.kind != WEAVE_NET and (canal := _with_image(cluster, "calico")):
-        text = (
-            f"Canal is not supported: Calico in {names(canal)} connects the pods. Leave it running"
-        )
-        return [(Level.STOP, f"{text}, create a new cluster, and move the workloads there.")]
-    has_multicast = old.kind == WEAVE_NET
-    both = [*old.ranges, *ranges]
-    found = [
-        *(_proxy_of_k3s(both, cluster, survey) if old.kind == K3S else _kube_proxy(both, survey)),
-        *((Level.STOP, text) for text in _obstacles(old, both, cluster)),
-        *((Level.STOP, text) for text in nodes.obstacles(cluster.nodes)),
-        *_underlay(old),
-        *((Level.REVIEW, text) for text in policies.changes(old, ranges, rules, cluster.nodes)),
-        *(
-            (Level.REVIEW, text)
-            for text in nodes.limits(cluster.nodes, has_multicast=has_multicast)
-        ),
-        *((Level.REVIEW, text) for text in _ipvs(proxy, cluster)),
-        *((Level.REVIEW, text) for text in _surroundings(old, ranges, cluster)),
-        *((Level.NOTE, text) for text in _notes(old)),
+    tiered: Sequence[Object],
+) -> list[Finding]:
+    """The gravest come first. `tiered` are the ClusterNetworkPolicies."""
+    both, name = [*old.ranges, *sight.new_ranges], network.name
+    is_k3s = network is k3s.NETWORK
+    reviews = [
+        *policies.changes(name, old, sight, tiered),
+        *nodes.limits(cluster.nodes, has_multicast=old.carries_multicast),
+        *([_IPVS_UNTESTED] if sight.has_ipvs else ()),
+        *_surroundings(name, old, sight.new_ranges, cluster),
     ]
-    return sorted(found, key=lambda trap: trap[0])
+    general = [
+        *(_proxy_of_k3s(both, cluster, survey) if is_k3s else _kube_proxy(both, survey)),
+        *((Level.STOP, text) for text in _obstacles(both, cluster)),
+        *((Level.STOP, text) for text in nodes.obstacles(cluster.nodes)),
+        *_underlay(name, old),
+        *((Level.REVIEW, text) for text in reviews),
+        *((Level.NOTE, text) for text in _notes(name, old)),
+    ]
+    found = [*network.check(sight), *(Finding(*each) for each in general)]
+    return sorted(found, key=lambda finding: finding.level)
 
 
 def why_k3s_cannot_move(cluster: Cluster) -> str:
@@ -102,7 +88,8 @@ def _kube_proxy(both: Sequence[Prefix], survey: Survey) -> Iterator[Trap]:
         yield Level.STOP, f"kube-proxy has clusterCIDR {joined(theirs)}, so {harm}. Set {remedy}"
 
 
-def _ipvs(proxy: Sequence[Object], cluster: Cluster) -> Iterator[str]:
+def has_ipvs(proxy: Sequence[Object], cluster: Cluster) -> bool:
+    """Tells whether kube-proxy uses IPVS. `proxy` is its ConfigMap."""
     texts = [text for each in proxy for text in each.get("data", {}).values()]
     texts += (
         " ".join([*each.get("command", ()), *each.get("args", ())])
@@ -110,15 +97,14 @@ def _ipvs(proxy: Sequence[Object], cluster: Cluster) -> Iterator[str]:
         for each in containers(pod)
         if each.get("name") == "kube-proxy"
     )
-    if any(map(_IPVS.search, texts)):
-        yield "kube-proxy uses IPVS. No test covers a move with it, so try one on a test cluster."
+    return any(map(_IPVS.search, texts))
 
 
-def _underlay(old: OldNetwork) -> Iterator[Trap]:
+def _underlay(name: str, old: Settings) -> Iterator[Trap]:
     if not old.own_underlay:
         return
     text = (
-        f"{old.kind} reaches other nodes by {old.own_underlay}, but weave-net uses their "
+        f"{name} reaches other nodes by {old.own_underlay}, but weave-net uses their "
         "InternalIP. If the old way is a VPN or a private network, packets to new pods leave it."
     )
     remedy = "To keep the way, give each kubelet its address there with --node-ip."
@@ -128,30 +114,23 @@ def _underlay(old: OldNetwork) -> Iterator[Trap]:
         yield Level.REVIEW, f"{text} So encryption is on above. {remedy}"
 
 
-def _obstacles(old: OldNetwork, both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
-    if old.backend not in ("", "vxlan", "host-gw"):
-        # wireguard drops sources outside a node's lease, and ipsec sends them unencrypted.
-        yield f"flannel has the backend {old.backend}. Only vxlan and host-gw can carry new pods."
-    if old.port not in _GUARDED_PORTS:
-        yield (
-            f"flannel's VXLAN has the port {old.port}. Through it, a new pod could send from any "
-            "address, because weave-net guards only 8472 and 4789. Give flannel one of these."
-        )
+def _obstacles(both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
     if strays := cluster.pods_in(subtract(prefixes("0.0.0.0/0,::/0"), both)):
         yield (
-            f"Pods have addresses outside of {joined(both)}: {names(strays, _SOME)}. "
+            f"Pods have addresses outside of {joined(both)}: {names(strays, SOME)}. "
             "Create them again, or give the true old range with --from."
         )
-    if others := [
-        each for each in _with_image(cluster, _OTHER_PLUGINS) if full_name(each) != old.name
-    ]:
+    old = cluster.old_daemonsets
+    if others := [each for each in _with_image(cluster, _OTHER_PLUGINS) if each not in old]:
         yield f"New pods would start without the CNI plugins of {names(others)}. Remove them first."
 
 
-def _surroundings(old: OldNetwork, ranges: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
+def _surroundings(
+    name: str, old: Settings, ranges: Sequence[Prefix], cluster: Cluster
+) -> Iterator[str]:
     if old.unread:
         yield (
-            f"These settings of {old.name} were not read: {', '.join(old.unread)}. "
+            f"These settings of {name} were not read: {', '.join(old.unread)}. "
             "Compare its range, MTU and encryption with the values above."
         )
     remedy = "List the networks that must see the addresses of pods in nonMasqueradeCidrs."
@@ -160,9 +139,9 @@ def _surroundings(old: OldNetwork, ranges: Sequence[Prefix], cluster: Cluster) -
             f"The exceptions of {names(agents)} do not hold for new pods. {remedy} "
             f"Add {joined(ranges)} to its own list."
         )
-    elif not old.masquerades:
+    elif old.no_masquerade:
         yield (
-            f"flannel runs without --ip-masq, but new pods are masqueraded. {remedy} "
+            f"{old.no_masquerade}, but new pods are masqueraded. {remedy} "
             f"These networks need a route to {joined(ranges)}."
         )
     if meshes := _with_image(cluster, _MESH_PLUGINS):
@@ -171,8 +150,8 @@ def _surroundings(old: OldNetwork, ranges: Sequence[Prefix], cluster: Cluster) -
             "so look at its pods on the first node before you switch more."
         )
     if proxied := [pod for pod in cluster.pods if _exempts_only(pod, old.ranges, ranges)]:
-        yield f"Add {joined(ranges)} to NO_PROXY of {names(proxied, _SOME)}."
-    port = PORT if old.kind == WEAVE_NET else Footprint().port
+        yield f"Add {joined(ranges)} to NO_PROXY of {names(proxied, SOME)}."
+    port = int(str(old.values.get("port", Footprint().port)))
     yield (
         f"Open TCP {port} and UDP {port}-{port + 3} between the nodes. "
         f"No network that pods or nodes talk to may use {joined(ranges)}. "
@@ -180,10 +159,10 @@ def _surroundings(old: OldNetwork, ranges: Sequence[Prefix], cluster: Cluster) -
     )
 
 
-def _notes(old: OldNetwork) -> Iterator[str]:
+def _notes(name: str, old: Settings) -> Iterator[str]:
     if old.encrypts:
         yield (
-            f"{old.kind} encrypts, so keep encryption on: "
+            f"{name} encrypts, so keep encryption on: "
             "packets from old to new pods take the new tunnel."
         )
     if not new_mtu(old):
@@ -191,19 +170,12 @@ def _notes(old: OldNetwork) -> Iterator[str]:
             "The MTU of old and new pods may differ. TCP adapts. "
             "The first UDP datagram that is too large gets an ICMP error, and later ones pass."
         )
-    if old.kind == WEAVE_NET:
-        yield "Multicast does not cross between the networks. Move the pods of a group together."
-    else:
-        yield "The agents set a strict rp_filter to loose on the devices of flannel."
+    yield "On a tunnel device of the old network, the agents set a strict rp_filter to loose."
     yield "networkPolicy.podSource must not be mesh until the migration is finished."
 
 
 def _with_image(cluster: Cluster, pattern: str) -> list[Object]:
-    return [
-        daemonset
-        for daemonset in cluster.daemonsets
-        if any(re.search(pattern, each["image"]) for each in containers(daemonset))
-    ]
+    return [each for each in cluster.daemonsets if has_image(each, pattern)]
 
 
 def _exempts_only(pod: Object, old: Sequence[Prefix], new: Sequence[Prefix]) -> bool:

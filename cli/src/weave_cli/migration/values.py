@@ -5,39 +5,31 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from weave_cli.console.failure import Unusable
-from weave_cli.migration.objects import joined
-from weave_cli.migration.old import K3S, WEAVE_NET, OldNetwork
+from weave_kubernetes.objects import joined
+from weave_kubernetes.old_networks.form import Settings
 from weave_kubernetes.survey import Survey, prefixes
 from weave_model.prefix import Prefix, intersect, overlap
 
-# Weave Net has the defaults of both.
-NAME, PORT = "weave-next", 6793
 _PRIVATE = prefixes("10.0.0.0/8,100.64.0.0/10,172.16.0.0/12,192.168.0.0/16,fc00::/7")
 _ELSEWHERE = prefixes("10.48.0.0/12,10.244.0.0/16,100.80.0.0/12,172.24.0.0/14,fd57:32::/48")
 _NEIGHBOURS = 7
 
 
-def chart_values(old: OldNetwork, ranges: Sequence[Prefix]) -> dict[str, object]:
+def chart_values(old: Settings, ranges: Sequence[Prefix]) -> dict[str, object]:
     """The content of a values file."""
     values: dict[str, object] = {
-        "migration": {"from": joined(old.ranges)},
+        "migration": {"from": joined(old.ranges), **old.migration_values},
         "ipam": {"ranges": list(map(str, ranges))},
+        **old.values,
+        "mtu": new_mtu(old),
+        "encryption": "on" if _encrypts(old) else "off",
     }
-    if old.kind == WEAVE_NET:
-        values |= {"name": NAME, "port": PORT}
-    if old.kind == K3S:
-        values["migration"] = {"from": joined(old.ranges), "k3s": True}
-    values |= {"mtu": new_mtu(old), "encryption": "on" if _encrypts(old) else "off"}
-    if old.encrypts and old.trusted_subnets:
-        values["trustedSubnets"] = list(map(str, old.trusted_subnets))
-    if old.masquerades_local:
-        values["noMasqLocal"] = False
     if old.routes_without_tunnel:
         values["direct"] = True
     return values
 
 
-def new_mtu(old: OldNetwork) -> int:
+def new_mtu(old: Settings) -> int:
     """0 is automatic. WireGuard needs more room than the ESP of Weave Net."""
     return 0 if _encrypts(old) else old.mtu
 
@@ -74,7 +66,7 @@ def covering(ranges: Sequence[Prefix], survey: Survey) -> list[Prefix]:
     return found if is_safe else []
 
 
-def _encrypts(old: OldNetwork) -> bool:
+def _encrypts(old: Settings) -> bool:
     """Another underlay may be a VPN, and the new tunnel does not take it."""
     return old.encrypts or (bool(old.own_underlay) and not old.routes_without_tunnel)
 

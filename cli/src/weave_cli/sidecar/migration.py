@@ -14,18 +14,9 @@ from weave.router.v1 import router_pb2
 from weave_client import Node
 from weave_client.errors import ServiceError, errors_of
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
-from weave_kubernetes.k3s import start_of
-from weave_kubernetes.migration import (
-    ANNOTATION,
-    K3S_ANNOTATION,
-    K3S_FLANNEL,
-    K3S_POLICIES,
-    LABEL,
-    k3s_parts,
-    old_network,
-    old_pods,
-)
+from weave_kubernetes.migration import ANNOTATION, LABEL, old_pods
 from weave_kubernetes.mirror import Mirror
+from weave_kubernetes.old_networks import k3s, run_by
 from weave_kubernetes.pauses import Pauses
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.tasks.retried import Retried
@@ -52,7 +43,7 @@ def _marks(node: Object) -> _Marks:
     metadata = node["metadata"]
     labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
     is_labelled, annotation = labels.get(LABEL) == "true", annotations.get(ANNOTATION) or ""
-    return _Marks(metadata["name"], is_labelled, annotation, k3s_parts(node))
+    return _Marks(metadata["name"], is_labelled, annotation, k3s.parts(node))
 
 
 def uses_old_network(node: Object, *, is_migrating: bool) -> bool:
@@ -132,7 +123,7 @@ class Migration:
         is_gone = in_use == ""
         reason = ""
         if not own.is_labelled and not is_gone:
-            if not state.switched or K3S_FLANNEL in own.k3s or await self._has_old_agents():
+            if not state.switched or k3s.FLANNEL in own.k3s or await self._has_old_agents():
                 state = await self._step(cni_pb2.MIGRATION_STEP_SWITCH_BACK)
         elif not state.switched:
             reason = "" if is_gone else await self._why_agents_lack()
@@ -157,20 +148,20 @@ class Migration:
         They would judge each new pod as the former owner of its address. Only a node on which k3s
         was seen with that controller loses them, because others may be of another kube-router.
         """
-        found, _ = await self._api.list_as(_SERVERS, start_of)
+        found, _ = await self._api.list_as(_SERVERS, k3s.start_of)
         servers = [each for each in found if each and each.is_server]
-        parts = set(own.k3s - {K3S_FLANNEL})
+        parts = set(own.k3s - {k3s.FLANNEL})
         if state.k3s_runs_flannel or any(each.has_flannel for each in servers):
-            parts.add(K3S_FLANNEL)
+            parts.add(k3s.FLANNEL)
         self._k3s_left = ""
         if not servers or any(each.has_policies for each in servers):
-            parts |= {K3S_POLICIES} if servers else set()
+            parts |= {k3s.POLICIES} if servers else set()
             self._k3s_left = "no server of k3s is seen with disable-network-policy"
-        elif parts == {K3S_POLICIES}:
+        elif parts == {k3s.POLICIES}:
             self._k3s_left = await self._remove_k3s_policies()
             parts = parts if self._k3s_left else set()
         if parts != own.k3s:
-            await self._patch(K3S_ANNOTATION, ",".join(sorted(parts)))
+            await self._patch(k3s.ANNOTATION, ",".join(sorted(parts)))
         return own._replace(k3s=frozenset(parts))
 
     async def _remove_k3s_policies(self) -> str:
@@ -192,7 +183,7 @@ class Migration:
 
     async def _why_in_use(self, own: _Marks) -> str:
         """Names what runs the old network, or a pod that uses it."""
-        if K3S_FLANNEL in own.k3s:
+        if k3s.FLANNEL in own.k3s:
             if not self._from_k3s:
                 return "k3s may still run flannel: set migration.k3s and migration.cleanUp"
             return "k3s still runs flannel: restart it with flannel-backend: none"
@@ -257,6 +248,6 @@ def _runs_kube_router(pod: Object) -> bool:
 def _use(pod: Object, ranges: Sequence[IPv4Network | IPv6Network]) -> str:
     """The pods of the old DaemonSet stand for it: they outlive it, and we may list them."""
     name = f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
-    if network := old_network({"spec": {"template": pod}}):
-        return f"the DaemonSet of {network} still has the pod {name}"
+    if network := run_by(pod):
+        return f"the DaemonSet of {network.name} still has the pod {name}"
     return f"old pods are left, such as {name}" if old_pods([pod], ranges) else ""

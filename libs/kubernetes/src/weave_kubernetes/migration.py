@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address
 
@@ -12,17 +11,6 @@ from weave_kubernetes.answers import Object
 LABEL = "weave-net.io/switched"
 # On a Node, from its agent: `beside`, `waiting: REASON`, `switched` or `finishing: REASON`.
 ANNOTATION = "weave-net.io/migration"
-# On a Node, from its agent, in a move from k3s: which of these parts it still has, with a comma.
-# The first runs. The second runs, or has left its rules.
-K3S_ANNOTATION = "weave-net.io/k3s"
-K3S_FLANNEL, K3S_POLICIES = "flannel", "policies"
-
-# By the last part of the repository. Mirrors add a prefix, and old images the architecture.
-# The chart has the same patterns in _migration.tpl.
-_IMAGES = {
-    "Weave Net": re.compile(r"(^|[/-])weave-kube(-(amd64|arm64|arm))?([:@][^/]*)?$"),
-    "flannel": re.compile(r"(^|[/-])flannel(-(amd64|arm64|arm))?([:@][^/]*)?$"),
-}
 
 
 def old_pods(pods: Iterable[Object], ranges: Sequence[IPv4Network | IPv6Network]) -> list[Object]:
@@ -32,19 +20,6 @@ def old_pods(pods: Iterable[Object], ranges: Sequence[IPv4Network | IPv6Network]
         for pod in pods
         if any(ip_address(address) in old for address in _addresses(pod) for old in ranges)
     ]
-
-
-def old_network(daemonset: Object) -> str | None:
-    """`Weave Net` or `flannel` if the DaemonSet runs that network."""
-    pod = daemonset.get("spec", {}).get("template", {}).get("spec", {})
-    images = [container.get("image", "") for container in pod.get("containers", [])]
-    return next((name for name, image in _IMAGES.items() if any(map(image.search, images))), None)
-
-
-def k3s_parts(node: Object) -> frozenset[str]:
-    """The words of K3S_ANNOTATION."""
-    text = (node["metadata"].get("annotations") or {}).get(K3S_ANNOTATION) or ""
-    return frozenset(filter(None, text.split(",")))
 
 
 def _addresses(pod: Object) -> list[str]:

@@ -4,17 +4,21 @@ The router cannot, because that needs CAP_NET_RAW and the host's lock. This prog
 end of a migration: the router has stored ranges, the option is unset, and no old pod is here. It
 always succeeds, since the router must start after it. FinishMigration reports what is left.
 
-With K3S_POLICIES=true it also removes the rules of the policy controller inside k3s.
+With K3S_POLICIES=true it also removes the rules of the policy controller inside k3s. With
+HOST_ROOT it also removes the old network's folders below that path, which no service may see.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+from weave_kubernetes.old_networks import REMAINS, k3s
+from weave_kubernetes.old_networks.form import Remains
 from weave_model.errors import Conflict
 from weave_netlink.socket import NetlinkSocket
 from weave_router.config import Config
@@ -26,11 +30,12 @@ _OF_WEAVE = r"|^-A FORWARD( .*[^!])? -[io] weave |^-A OUTPUT .*--pol none .*--ma
 
 def removals(listing: str, *, k3s_policies: bool = False) -> list[str]:
     """The commands that remove the old network from a table, for the output of `iptables -S`."""
-    chain = "|".join([*old_rules.ALL, *(old_rules.KUBE_ROUTER if k3s_policies else ())])
-    rule = rf'-[Ajg] (?:{chain})|--comment "(?:{"|".join(old_rules.COMMENTS)})'
-    rule += f"|{old_rules.KUBE_ROUTER_COMMENT}" if k3s_policies else ""
+    old = Remains.of_all([REMAINS, k3s.POLICY_REMAINS]) if k3s_policies else REMAINS
+    chain = "|".join(old.chains)
+    rule = rf'-[Ajg] (?:{chain})|--comment "(?:{"|".join(old.comments)})'
     chains = re.findall(rf"(?m)^-N ((?:{chain})\S*)", listing)
-    is_old = re.compile(rule + (_OF_WEAVE if f"-N {old_rules.WEAVE}" in listing else "")).search
+    has_weave = any(each.startswith(old_rules.WEAVE.chains) for each in chains)
+    is_old = re.compile(rule + (_OF_WEAVE if has_weave else "")).search
     rules = [
         f"-D{line[2:]}"
         for line in listing.splitlines()
@@ -47,6 +52,9 @@ def main() -> None:
     try:
         with NetlinkSocket() as kernel:
             devices.unused(kernel, old)
+        if root := os.environ.get("HOST_ROOT"):
+            for folder in REMAINS.folders:
+                shutil.rmtree(Path(root, folder), ignore_errors=True)
         for family in ("ip", "ip6"):
             names = Path(f"/proc/net/{family}_tables_names")
             for table in names.read_text().split() if names.exists() else ():

@@ -18,7 +18,7 @@ import sys
 from http import HTTPStatus
 
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, with_query
-from weave_kubernetes.migration import old_network
+from weave_kubernetes.old_networks import run_by
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import condition
 from weave_runtime.observability import logs
@@ -58,7 +58,7 @@ async def _has_mesh(api: ApiClient, namespace: str, owner: str) -> bool:
         return False
     path = with_query(f"/api/v1/namespaces/{namespace}/pods", {"labelSelector": f"name={owner}"})
     pods, _ = await api.list(path, at_most=20)
-    ours = [pod for pod in pods if not old_network({"spec": {"template": pod}})]
+    ours = [pod for pod in pods if not run_by(pod)]
     return ours == pods or any(condition(pod, "Ready").get("status") == "True" for pod in ours)
 
 

@@ -8,7 +8,7 @@ from http import HTTPStatus
 
 from weave_kubernetes import cleanup
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
-from weave_kubernetes.migration import old_network
+from weave_kubernetes.old_networks import run_by
 from weave_kubernetes.pauses import Pauses
 from weave_kubernetes.survey import NODES, served_since
 
@@ -47,7 +47,8 @@ class Removal:
 
     async def old_network(self) -> str | None:
         """Names the other network whose DaemonSet has the name of our agents."""
-        return old_network(await self._request_if_there("GET", self._agents) or {})
+        network = run_by(await self._request_if_there("GET", self._agents) or {})
+        return network.name if network else None
 
     async def has_cleaners(self) -> bool:
         """Returns whether the DaemonSet that cleans the nodes exists."""

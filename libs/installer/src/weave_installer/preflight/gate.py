@@ -8,10 +8,10 @@ from weave_installer.obstacles import wait_out
 from weave_installer.options import InstallOptions
 from weave_installer.preflight import other_network
 from weave_installer.ranges import clashes, host_network
-from weave_kubernetes import k3s
 from weave_kubernetes.answers import AnswerTooLong
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
 from weave_kubernetes.migration import ANNOTATION
+from weave_kubernetes.old_networks import k3s
 from weave_kubernetes.survey import NODES, SERVER_NODES, SYSTEM, is_served, pods_on
 from weave_model.prefix import Prefix
 from weave_model.problem import Problem, Severity

@@ -6,9 +6,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from weave_kubernetes import k3s
 from weave_kubernetes.answers import Object
-from weave_kubernetes.migration import old_network
+from weave_kubernetes.old_networks import k3s, weave_net
 from weave_kubernetes.survey import condition, has_running_sandbox
 from weave_model.problem import Problem, Severity
 from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
@@ -97,7 +96,7 @@ def _weave_net(sight: Sight) -> Problem | None:
     agents = [
         pod
         for pod in (*sight.pods, *sight.labelled)
-        if old_network({"spec": {"template": pod}}) == _WEAVE_NET
+        if weave_net.NETWORK.is_agent(pod)
         # On a node that is down, a deleted pod stays.
         if "deletionTimestamp" not in pod["metadata"]
     ]

@@ -1,4 +1,4 @@
-"""The files of Weave Net or flannel on a host."""
+"""The files of an old network on a host."""
 
 from __future__ import annotations
 
@@ -11,11 +11,10 @@ from typing import Any
 
 from weave_cni_shim.host.precedence import SUFFIXES
 from weave_runtime.filesystem import host_files
+lazy from weave_kubernetes.old_networks import ALL, REMAINS
 
-_PLUGINS = ("weave-net", "flannel")
 # Packages of container runtimes bring such configurations.
 _DEFAULTS = ("loopback", "bridge", "ptp")
-_EXECUTABLES = (*_PLUGINS, "weave-ipam", "weave-plugin-*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +29,8 @@ class Foreign:
 
     @property
     def is_old(self) -> bool:
-        """Whether it is that of Weave Net or flannel."""
-        return bool(self.types) and self.types[0] in _PLUGINS
+        """Whether it is that of a network that a cluster can migrate from."""
+        return bool(self.types) and any(each.plugin == self.types[0] for each in ALL)
 
 
 def old_configuration(conf_dir: Path) -> Foreign | None:
@@ -60,13 +59,12 @@ def why_not_replaceable(ours: Path, chain: Collection[str]) -> str:
 
 def remove_files(conf_dir: Path, bin_dir: Path, state_root: Path) -> Iterator[Path]:
     """Removes each file of the old network, and yields it. Raises OSError."""
-    executables = (
-        path for pattern in _EXECUTABLES for path in bin_dir.glob("*") if path.match(pattern)
-    )
+    executables = (path for pattern in REMAINS.executables for path in bin_dir.glob(pattern))
     for path in (
         *(each.path for each in _configurations(conf_dir) if each.is_old),
         *(path for path in executables if not host_files.is_our_executable(path)),
-        state_root / "weave-netdata.db",
+        *(path for pattern in REMAINS.conf_files for path in conf_dir.glob(pattern)),
+        *(state_root / name for name in REMAINS.state_files),
     ):
         if os.path.lexists(path):
             path.unlink()

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from weave_kubernetes.old_networks import REMAINS, weave_net
 from weave_model.peer import PeerName
 from weave_model.prefix import Prefix
 from weave_router.core.attach.ports import Port
-from weave_router.core.old_network import BRIDGES, OldNetwork
+from weave_router.core.old_network import OldNetwork
 from weave_router.core.paths.tunnel_health import Refusals
 from weave_router.core.planner.overlap import HostRoute
 from weave_router.core.state import LEGACY_CHAIN, Accept, KernelState
@@ -77,7 +78,8 @@ class HostFacts:
         self.old_devices = frozenset(
             route.link
             for route in found
-            if route.link and any(each.contains(route.destination) for each in self.old_ranges)
+            if route.link and not route.link.startswith(REMAINS.pod_links)
+            if any(each.contains(route.destination) for each in self.old_ranges)
         )
 
     def old_network(self, *, is_direct: bool) -> OldNetwork:
@@ -85,8 +87,10 @@ class HostFacts:
         if not self.old_ranges:
             return OldNetwork()
         uplinks = self.underlay.devices
-        tunnels = self.old_devices.difference(BRIDGES, uplinks)
-        return OldNetwork(self.old_ranges, tunnels, uplinks if is_direct else ())
+        tunnels = self.old_devices.difference(REMAINS.bridges, uplinks)
+        of_pods = *REMAINS.bridges, *(f"{each}*" for each in REMAINS.pod_links)
+        direct = uplinks if is_direct else ()
+        return OldNetwork(self.old_ranges, tunnels, direct, of_pods, (weave_net.BRIDGE,))
 
     def learn_services(self, found: tuple[Prefix, ...]) -> None:
         """Takes the parts of the ranges that belong to Services."""

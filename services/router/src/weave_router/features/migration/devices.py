@@ -1,4 +1,4 @@
-"""The devices and routes of Weave Net and of flannel. All functions raise OSError."""
+"""The devices and routes of an old network. All functions raise OSError."""
 
 from __future__ import annotations
 
@@ -6,20 +6,17 @@ import errno
 import re
 from collections.abc import Collection, Iterator
 
+from weave_kubernetes.old_networks import REMAINS
 from weave_model.errors import Conflict
 from weave_model.prefix import Prefix, overlap
 from weave_netlink import addresses, generic, wire
 from weave_netlink.socket import NetlinkSocket
 from weave_router.core import naming
-from weave_router.core.old_network import FLANNEL_BRIDGE
 from weave_router.core.state import MAIN_TABLE
 from weave_router.kernel.netlink import links, routes
 from weave_router.kernel.netlink.links import FoundLink
 
-_NAMES = re.compile(
-    r"weave|datapath|vxlan-6784|vethwe(du|-bridge|-datapath|-pcap)"
-    r"|flannel(0|\.ipip|(-v6)?\.\d+|-wg(-v6)?)"
-)
+_NAMES = re.compile("|".join(REMAINS.devices))
 _RTPROT_BOOT = 3
 # linux/openvswitch.h
 _OVS_DP_CMD_DEL, _OVS_VERSION, _OVS_DP_ATTR_NAME = 2, 2, 1
@@ -40,8 +37,7 @@ def unused(kernel: NetlinkSocket, ranges: Collection[Prefix]) -> list[FoundLink]
                     "ranges of the migration: correct migration-from, or delete the device"
                 )
             old[device.index] = device
-        # Other networks use this name, too.
-        elif device.name == FLANNEL_BRIDGE and overlap(own, ranges):
+        elif device.name in REMAINS.shared_devices and overlap(own, ranges):
             old[device.index] = device
     if pods := sorted(d.name for d in everything if d.master in old and d.index not in old):
         named = ", ".join(pods[:_MAX_NAMED])

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import errno
+import re
 import time
 from collections.abc import Collection
 
+from weave_kubernetes.old_networks import REMAINS, k3s
+from weave_kubernetes.old_networks.form import Remains
 from weave_model.prefix import Prefix
 from weave_netlink import wire
 from weave_netlink.socket import NetlinkError, NetlinkSocket
@@ -19,8 +22,6 @@ _LEGACY = (
     "or run `python -m weave_router.legacy_rules` as root"
 )
 _LEGACY_OF_K3S = "rules of k3s in iptables-legacy, which the init container `finish` removes"
-_IPSETS = ("weave-", "weaver-no-masq-local")
-_KUBE_ROUTER_IPSETS = ("KUBE-SRC-", "KUBE-DST-", "inet6:KUBE-SRC-", "inet6:KUBE-DST-")
 # linux/netfilter/ipset/ip_set.h: two commands, protocol 6, and IPSET_FLAG_LIST_SETNAME.
 _DESTROY, _LIST, _NAME = 0x603, 0x607, 2
 _HEAD = bytes(4) + wire.u8(1, 6)
@@ -35,7 +36,7 @@ def remove(ranges: Collection[Prefix], peers: Collection[Prefix]) -> tuple[list[
         found = devices.unused(kernel, ranges)
         # To read a table of iptables-legacy creates it. So only devices without rules in nftables
         # are a reason to look, and they stay as that reason.
-        is_legacy = found and not old_rules.chains(firewall, old_rules.ALL)
+        is_legacy = found and not old_rules.chains(firewall, REMAINS)
         if is_legacy and _has_legacy_rules():
             return [], [_LEGACY, *(f"device {each.name}" for each in found)]
         for device in found:
@@ -44,8 +45,8 @@ def remove(ranges: Collection[Prefix], peers: Collection[Prefix]) -> tuple[list[
         for each in ranges:
             removed += devices.remove_routes(kernel, each, peers)
         removed += ipsec.remove()
-        removed += [f"chain {name}" for name in old_rules.remove(firewall, old_rules.ALL)]
-        sets, left = _remove_ipsets(firewall, _IPSETS)
+        removed += [f"chain {name}" for name in old_rules.remove(firewall, REMAINS)]
+        sets, left = _remove_ipsets(firewall, REMAINS.ipsets)
         return removed + sets, left
 
 
@@ -53,13 +54,12 @@ def remove_k3s_policies() -> tuple[list[str], list[str]]:
     """Like `remove`, for the chains and ipsets of the policy controller inside k3s."""
     with TransactionSocket() as firewall:
         # flannel used the same iptables, and its chains stay until the finish.
-        may_be_legacy = not old_rules.chains(firewall, (*old_rules.KUBE_ROUTER, old_rules.FLANNEL))
-        if may_be_legacy and _has_legacy_chain(
-            legacy_tables.read("filter")[0], old_rules.KUBE_ROUTER
-        ):
+        old = k3s.POLICY_REMAINS
+        may_be_legacy = not old_rules.chains(firewall, Remains.of_all([old, k3s.NETWORK.remains]))
+        if may_be_legacy and _has_legacy_chain(legacy_tables.read("filter")[0], old.chains):
             return [], [_LEGACY_OF_K3S]
-        removed = [f"chain {name}" for name in old_rules.remove(firewall, old_rules.KUBE_ROUTER)]
-        sets, left = _remove_ipsets(firewall, _KUBE_ROUTER_IPSETS)
+        removed = [f"chain {name}" for name in old_rules.remove(firewall, old)]
+        sets, left = _remove_ipsets(firewall, old.ipsets)
         return removed + sets, left
 
 
@@ -78,8 +78,8 @@ def _remove_ipsets(
 
 def _has_legacy_rules() -> bool:
     tables = legacy_tables.read("filter")[0] + legacy_tables.read("nat")[0]
-    has_comment = any(comment.encode() in tables for comment in old_rules.COMMENTS)
-    return has_comment or _has_legacy_chain(tables, old_rules.ALL)
+    has_comment = any(re.search(comment.encode(), tables) for comment in REMAINS.comments)
+    return has_comment or _has_legacy_chain(tables, REMAINS.chains)
 
 
 def _has_legacy_chain(tables: bytes, prefixes: tuple[str, ...]) -> bool:

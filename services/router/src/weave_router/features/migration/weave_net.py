@@ -15,7 +15,7 @@ from weave_router.features.migration import devices, ipsec
 from weave_router.kernel.firewall import old_rules
 from weave_router.kernel.netlink import links
 
-_NAMES = re.compile(r"weave|datapath|vxlan-6784|vethwe(du|-bridge|-datapath|-pcap)")
+_NAMES = re.compile("|".join(old_rules.WEAVE.devices))
 
 
 def _remove() -> None:

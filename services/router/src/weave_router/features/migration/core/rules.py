@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from weave_model.prefix import Family, Prefix
-from weave_router.core.old_network import BRIDGES, WEAVE_BRIDGE, OldNetwork
+from weave_router.core.old_network import OldNetwork
 from weave_router.core.rules.anchors import Anchor
 from weave_router.core.rules.chain import Chain, drop
 from weave_router.core.rules.closed_ports import ALL_PORTS
@@ -54,7 +54,7 @@ def _chains(old: OldNetwork) -> Iterator[Chain]:
 def _forged_tunnels(old: OldNetwork) -> Iterator[str]:
     """For `guard`. Inside the tunnel of the other network, the packet of a pod could have any
     source."""
-    devices = _names([*BRIDGES, *old.tunnels])
+    devices = _names([*old.pod_devices, *old.tunnels])
     for _, ip, f in _ranges(old):
         yield drop(
             f"udp dport {_OWN_PORTS} iifname {devices} {ip} saddr @peers{f} {_SPOOFED}",
@@ -71,7 +71,7 @@ def _from_tunnel(old: OldNetwork) -> Iterator[str]:
 
 def _from_elsewhere(old: OldNetwork) -> Iterator[str]:
     """For `from_elsewhere`: packets of new pods of other nodes, to old pods."""
-    from_afar = _names([WEAVE_BRIDGE, *old.tunnels])
+    from_afar = _names([*old.wide_bridges, *old.tunnels])
     for prefix, ip, f in _ranges(old):
         new_to_old = f"{ip} saddr @remote{f} {ip} daddr {prefix}"
         # Not to the node itself, where a host port could lead a forged packet on to a new pod.
@@ -140,7 +140,7 @@ def _to_old_tunnel(family: Family) -> str:
 
 
 def _all_devices(old: OldNetwork) -> str:
-    return _names([*BRIDGES, *old.tunnels, *old.direct])
+    return _names([*old.pod_devices, *old.tunnels, *old.direct])
 
 
 def _names(devices: Iterable[str]) -> str:

@@ -7,10 +7,11 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from weave_kubernetes.answers import Object
+from weave_kubernetes.objects import containers
+lazy from weave_kubernetes.answers import Object
 
 # Gives the ConfigMaps or Secrets of a kind and a name: one or none. None: they may not be read.
-Lookup = Callable[[str, str], list[Object] | None]
+type Lookup = Callable[[str, str], list[Object] | None]
 
 _KINDS = {"configMap": "configmaps", "secret": "secrets"}
 
@@ -22,6 +23,21 @@ class Started:
     variables: Mapping[str, str]
     words: str
     unread: frozenset[str]
+
+
+def with_image(item: Object, name: str) -> Object:
+    """Returns the container of a pod or a DaemonSet that runs this image. Empty: it has none.
+
+    Only the last part of the repository counts. Mirrors add a prefix, and old images the
+    architecture.
+    """
+    image = re.compile(rf"(^|[/-]){name}(-(amd64|arm64|arm))?([:@][^/]*)?$")
+    return next((each for each in containers(item) if image.search(each.get("image", ""))), {})
+
+
+def has_image(item: Object, pattern: str) -> bool:
+    """Tells whether any part of an image of a pod or a DaemonSet matches."""
+    return any(re.search(pattern, each.get("image", "")) for each in containers(item))
 
 
 def started(container: Object, lookup: Lookup) -> Started:
@@ -51,6 +67,11 @@ def flags(words: str) -> dict[str, str]:
     """The options of a Go program. The last one counts, and one without a value is `true`."""
     found = re.findall(r"(?<!\S)--?([a-z][a-z0-9-]*)(=\S*| +[^-\s]\S*)?", words)
     return {name: value[1:].strip(" '\"") if value else "true" for name, value in found}
+
+
+def is_true(value: str | None) -> bool:
+    """Reads the value of an option as a Go program does."""
+    return value is not None and value.lower() not in ("", "0", "f", "false")
 
 
 def _referred(source: Object, suffix: str, lookup: Lookup) -> tuple[dict[str, str] | None, Object]:
