@@ -115,7 +115,7 @@ def test_other_network_is_told_what_to_do_instead(migration):
     status, text = migration("check", node("a", "server", *OFF))
 
     assert status == 2
-    assert "install weave-net, and reboot each node" in text
+    assert "Replace it in a maintenance window, as docs/install.md says" in text
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,16 @@
-{{/* The move from Weave Net or flannel (docs/migration.md). Without a cluster, `lookup` finds nothing and the agents protect the pods. */}}
+{{/* The move from another pod network (docs/migration.md). Without a cluster, `lookup` finds nothing and the agents protect the pods. */}}
 
 {{/* Which old network the DaemonSet in the argument runs, if any. The patterns are those of weave_kubernetes.old_networks. */}}
 {{- define "weave-net.oldNetwork" -}}
 {{- $found := "" }}
+{{- $calico := false }}
 {{- range $container := dig "spec" "template" "spec" "containers" list . }}
 {{- range $image, $network := dict "weave-kube" "Weave Net" "flannel" "flannel" }}
 {{- if regexMatch (printf "(^|[/-])%s(-(amd64|arm64|arm))?([:@][^/]*)?$" $image) ($container.image | default "") }}{{ $found = $network }}{{ end }}
 {{- end }}
+{{- if eq ($container.name | default "") "calico-node" }}{{ $calico = true }}{{ end }}
 {{- end }}
+{{- if $calico }}{{ $found = empty $found | ternary "Calico" "Canal" }}{{ end }}
 {{- $found }}
 {{- end }}
 
@@ -197,8 +200,9 @@
 {{- /* With its default name, Helm itself refuses to install the chart beside Weave Net. */}}
 {{- if or $from (and .Release.IsInstall (ne .Values.name "weave-net")) }}
 {{- range $agents := dig "items" list (lookup "apps/v1" "DaemonSet" "" "") }}
-{{- with include "weave-net.oldNetwork" $agents }}
-{{- fail (printf "migration.from is empty, but the DaemonSet %s/%s still runs %s; delete its manifest first, or set migration.from to its range." $agents.metadata.namespace $agents.metadata.name .) }}
+{{- $network := include "weave-net.oldNetwork" $agents }}
+{{- if and $network (or $from (has $network (list "Weave Net" "flannel" "Canal"))) }}
+{{- fail (printf "migration.from is empty, but the DaemonSet %s/%s still runs %s; delete its manifest first, or set migration.from to its range." $agents.metadata.namespace $agents.metadata.name $network) }}
 {{- end }}
 {{- end }}
 {{- end }}

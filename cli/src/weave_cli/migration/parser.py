@@ -14,7 +14,7 @@ from weave_client import Node
 def add_migration(verbs: Any) -> Any:
     """Adds `weave migration`, and returns its questions. `kubectl weave` adds `switch`."""
     parser = verbs.add_parser(
-        "migration", help="move a running cluster from Weave Net, flannel or k3s"
+        "migration", help="move a running cluster from Calico, Canal, flannel, k3s or Weave Net"
     )
     questions = parser.add_subparsers(required=True, dest="question", metavar="QUESTION")
     check = add_verb(

@@ -86,7 +86,7 @@ def next_step(cluster: Cluster) -> str:
     if old:
         return f"move the old pods off nodes without an agent: {names(old, _SOME)}"
     if network := next(filter(None, map(run_by, cluster.daemonsets)), None):
-        return f"{network.removal}, with the DaemonSet {names(cluster.old_daemonsets)}"
+        return f"{network.removal}. The DaemonSet {names(cluster.old_daemonsets)} must go"
     if cluster.moves_from_k3s and (step := k3s.restart_step(cluster.nodes)):
         return step
     return "finish with a helm upgrade that has --reuse-values --set migration.from="

@@ -18,7 +18,7 @@ from weave_model.footprint import Footprint
 from weave_model.prefix import Prefix, overlap, subtract
 
 _IPVS = re.compile(r"""(--proxy-mode[= ]|(?<!\w)mode["']?: *)["']?ipvs""")
-_OTHER_PLUGINS = r"multus|calico|cilium/cilium"
+_OTHER_PLUGINS = r"multus|cilium/cilium"
 _MESH_PLUGINS = r"istio.*/install-cni|linkerd/cni-plugin"
 _PROXY_HARM = "new pods lose their source address at Services, and policies misjudge them"
 _IPVS_UNTESTED = "kube-proxy uses IPVS. No test covers a move with it, so try a test cluster first."
@@ -120,8 +120,7 @@ def _obstacles(both: Sequence[Prefix], cluster: Cluster) -> Iterator[str]:
             f"Pods have addresses outside of {joined(both)}: {names(strays, SOME)}. "
             "Create them again, or give the true old range with --from."
         )
-    old = cluster.old_daemonsets
-    if others := [each for each in _with_image(cluster, _OTHER_PLUGINS) if each not in old]:
+    if others := _with_image(cluster, _OTHER_PLUGINS):
         yield f"New pods would start without the CNI plugins of {names(others)}. Remove them first."
 
 

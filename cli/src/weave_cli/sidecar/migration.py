@@ -13,11 +13,13 @@ from weave.cni.v1 import cni_pb2
 from weave.router.v1 import router_pb2
 from weave_client import Node
 from weave_client.errors import ServiceError, errors_of
+from weave_kubernetes import node_condition
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
 from weave_kubernetes.migration import ANNOTATION, LABEL, old_pods
 from weave_kubernetes.mirror import Mirror
-from weave_kubernetes.old_networks import k3s, run_by
+from weave_kubernetes.old_networks import ALL, k3s, run_by
 from weave_kubernetes.pauses import Pauses
+from weave_kubernetes.survey import condition
 from weave_runtime.tasks.cancelling import cancel_until_done
 from weave_runtime.tasks.retried import Retried
 from weave_runtime.tasks.waits import is_set_within
@@ -37,18 +39,22 @@ class _Marks(NamedTuple):
     is_labelled: bool
     annotation: str
     k3s: frozenset[str]
+    # The old network has reported at its end that the node has no network.
+    is_given_up: bool
 
 
 def _marks(node: Object) -> _Marks:
     metadata = node["metadata"]
     labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
     is_labelled, annotation = labels.get(LABEL) == "true", annotations.get(ANNOTATION) or ""
-    return _Marks(metadata["name"], is_labelled, annotation, k3s.parts(node))
+    reason = condition(node, node_condition.TYPE).get("reason")
+    is_given_up = bool(reason) and any(each.down_reason == reason for each in ALL)
+    return _Marks(metadata["name"], is_labelled, annotation, k3s.parts(node), is_given_up)
 
 
 def uses_old_network(node: Object, *, is_migrating: bool) -> bool:
     """Whether new pods of a Node do without us. It needs no service, because they may be down."""
-    _, is_labelled, annotation, _ = _marks(node)
+    _, is_labelled, annotation, *_ = _marks(node)
     if annotation.startswith("finishing"):
         return not is_labelled
     return annotation != "switched" if annotation else is_migrating
@@ -115,6 +121,9 @@ class Migration:
         self._changed.set()
 
     async def _advance(self, own: _Marks, state: cni_pb2.MigrateResponse) -> None:
+        if own.is_given_up and state.switched:
+            # No pod would start here, and load balancers would leave the node out.
+            await node_condition.report_served(self._api, self._node)
         if self._from_k3s:
             own = await self._follow_k3s(own, state)
         # A node that joins after the old network has gone needs no label.
@@ -202,7 +211,7 @@ class Migration:
     async def _finish(self) -> str:
         """Removes the old network. Returns what is left, or why it must stay."""
         nodes, _ = await self._api.list_as(_NODES, _marks)
-        for name, _, annotation, _ in nodes:
+        for name, _, annotation, *_ in nodes:
             if name != self._node and annotation.startswith(("beside", "waiting")):
                 return f"node {name} is not switched"
         try:

@@ -18,6 +18,7 @@ from weave_model.problem import Problem, Severity
 from weave_runtime.filesystem import conflists
 from weave_runtime.lifecycle import preflight
 from weave_runtime.store import former_state
+lazy from weave_installer.preflight import migration
 
 # How long a node with our conflist asks. At a boot, kube-proxy may not run yet.
 ASK_S = 2.0
@@ -43,7 +44,8 @@ class Preflight:
     async def await_free_node(self) -> None:
         """Returns when no other network serves this node, or a migration allows one."""
         if self.is_new:
-            await wait_out(self._config, self._other_network)
+            is_migrating = bool(self._config.migration_from)
+            await wait_out(self._config, self._old_network if is_migrating else self._other_network)
 
     async def await_fit(self, ranges: tuple[Prefix, ...], services: tuple[Prefix, ...]) -> None:
         """Returns when the ranges hide nothing that the host needs. Raises OSError."""
@@ -53,9 +55,24 @@ class Preflight:
 
         await wait_out(self._config, clash)
 
-    async def _other_network(self) -> Problem | None:
-        if self._config.migration_from:
+    async def _old_network(self) -> Problem | None:
+        if (found := conflists.read(self._config.run_dir)) is None:
+            return _NO_CONFLISTS
+        try:
+            async with asyncio.timeout(ASK_S if found.has_ours else None):
+                node = await self._api.request("GET", f"{NODES}/{self._config.kube_node}")
+        except (ApiAway, ApiRefused, TimeoutError) as error:
+            return None if found.has_ours else _no_answer(error)
+        # Pods of other nodes may need this one now.
+        if ANNOTATION in (node["metadata"].get("annotations") or ()):
             return None
+        try:
+            seen = await self._see(node, found)
+            return await migration.find_obstacle(self._api, seen, self._config.ipalloc_range)
+        except (ApiAway, ApiRefused) as error:
+            return _no_answer(error)
+
+    async def _other_network(self) -> Problem | None:
         if (found := conflists.read(self._config.run_dir)) is None:
             return _NO_CONFLISTS
         try:

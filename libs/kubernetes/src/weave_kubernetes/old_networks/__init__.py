@@ -6,11 +6,12 @@ afterwards (`form`). The command, the preflight, the router and cni-shim do the 
 
 from __future__ import annotations
 
-from weave_kubernetes.old_networks import flannel, k3s, weave_net
+from weave_kubernetes.old_networks import calico, canal, flannel, k3s, weave_net
 from weave_kubernetes.old_networks.form import OldNetwork, Remains
 lazy from weave_kubernetes.answers import Object
 
-ALL = (weave_net.NETWORK, flannel.NETWORK, k3s.NETWORK)
+# The agent of Canal also looks like those of Calico and flannel, so it comes before them.
+ALL = (weave_net.NETWORK, canal.NETWORK, calico.NETWORK, flannel.NETWORK, k3s.NETWORK)
 # The manifest is gone when a migration finishes, so nothing tells which network it was.
 REMAINS = Remains.of_all(each.remains for each in ALL)
 

@@ -38,9 +38,13 @@ class Finding(NamedTuple):
     commands: tuple[str, ...] = ()
 
 
+def no_lookup(_kind: str, _name: str) -> None:
+    """An agent may read no ConfigMap and no Secret of the old network."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sight:
-    """A check sees this of a cluster. An agent sees only its own Node and the pods there."""
+    """A check sees this of a cluster. An agent sees only its own Node, and no pods."""
 
     # The DaemonSet of the old network, or one of its pods. k3s has neither.
     agent: Object
@@ -48,7 +52,7 @@ class Sight:
     pods: Sequence[Object] = ()
     # Those of `OldNetwork.resources`.
     objects: Mapping[str, Sequence[Object]] = field(default_factory=dict)
-    lookup: Lookup = lambda _kind, _name: None
+    lookup: Lookup = no_lookup
     # The new pod CIDRs.
     new_ranges: Sequence[Prefix] = ()
     # The NetworkPolicies.
@@ -95,6 +99,8 @@ class Remains:
     devices: tuple[str, ...] = ()
     # Other programs use these names, too. So only an old address makes such a device its own.
     shared_devices: tuple[str, ...] = ()
+    # The kernel never deletes these, so they only go down and lose their addresses.
+    kernel_devices: tuple[str, ...] = ()
     # Packets of its pods come from these bridges, or from links whose names begin like these.
     bridges: tuple[str, ...] = ()
     pod_links: tuple[str, ...] = ()
@@ -145,3 +151,5 @@ class OldNetwork:
     resources: tuple[str, ...] = ()
     # What the operator does when all pods have moved.
     removal: str = "delete the old manifest"
+    # Its agent sets the condition NetworkUnavailable with this reason when it stops.
+    down_reason: str = ""

@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from datetime import UTC, datetime
 
-from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object
+from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
+from weave_kubernetes.node_condition import report_served
 from weave_kubernetes.pauses import Pauses
-from weave_kubernetes.survey import SERVED_MESSAGE, WORKS, served_since
 from weave_kubernetes.taints import remove_taint
 from weave_runtime.network.http_client import HttpError, fetch
 from weave_runtime.observability.logs import once_per
@@ -25,8 +24,6 @@ ASK_S = 1.0
 RETRY_S = 2.0
 _TIMEOUT_S = 5.0
 _MAX_REASON_BYTES = 4096
-
-_TYPE = "NetworkUnavailable"
 
 
 class NodeStatus:
@@ -46,7 +43,6 @@ class NodeStatus:
         self._api = api
         self._node = node
         self._node_uid = node_uid
-        self._path = f"/api/v1/nodes/{node}"
         self._startup_taint = startup_taint
         self._ready_port = ready_port
 
@@ -71,27 +67,9 @@ class NodeStatus:
                 log.info("node status reported", extra={"condition": "NetworkUnavailable=False"})
 
     async def _report(self) -> None:
-        now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")  # noqa: TID251 - wall clock is meant
-        since = served_since(await self._api.request("GET", self._path))
-        await self._api.request(
-            "PATCH",
-            f"{self._path}/status",
-            {"status": {"conditions": [_condition(now, since or now)]}},
-            kind="application/strategic-merge-patch+json",
-        )
+        await report_served(self._api, self._node)
         if self._startup_taint:
             await remove_taint(self._api, self._node, self._startup_taint)
-
-
-def _condition(now: str, since: str) -> Object:
-    return {
-        "type": _TYPE,
-        "status": "False",
-        "reason": WORKS,
-        "message": SERVED_MESSAGE,
-        "lastHeartbeatTime": now,
-        "lastTransitionTime": since,
-    }
 
 
 async def why_not_ready(port: int) -> str:

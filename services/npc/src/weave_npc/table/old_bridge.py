@@ -6,6 +6,7 @@ the bridges of other programs.
 
 from __future__ import annotations
 
+import socket
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
@@ -14,6 +15,7 @@ from weave_model.prefix import Family, Prefix, overlap
 from weave_policy.facts import Pod
 from weave_runtime.tasks.pulse import pulse
 from weave_runtime.tasks.retried import Retried
+lazy from weave_kubernetes.old_networks import REMAINS
 
 _SETTINGS = {
     Family.IPV4: "net.bridge.bridge-nf-call-iptables",
@@ -34,7 +36,10 @@ def why_unfiltered(old_ranges: Collection[Prefix], pods: Iterable[Pod]) -> str:
     """Empty: policies see all packets between these pods."""
     old = Counter(a.family for pod in pods for a in pod.addresses if overlap([a], old_ranges))
     off = [f"{name}=1" for family, name in _SETTINGS.items() if old[family] > 1 and _is_off(name)]
-    return f"load the module br_netfilter, and set {' and '.join(off)}" if off else ""
+    # Pods with links of their own have no bridge.
+    if not off or any(name.startswith(REMAINS.pod_links) for _, name in socket.if_nameindex()):
+        return ""
+    return f"load the module br_netfilter, and set {' and '.join(off)}"
 
 
 def _is_off(setting: str) -> bool:

@@ -17,14 +17,20 @@ from weave_router.kernel.netlink import links, routes
 from weave_router.kernel.netlink.links import FoundLink
 
 _NAMES = re.compile("|".join(REMAINS.devices))
+_SHARED = (*REMAINS.shared_devices, *REMAINS.kernel_devices)
 _RTPROT_BOOT = 3
 # linux/openvswitch.h
 _OVS_DP_CMD_DEL, _OVS_VERSION, _OVS_DP_ATTR_NAME = 2, 2, 1
 _MAX_NAMED = 8
 
 
-def unused(kernel: NetlinkSocket, ranges: Collection[Prefix]) -> list[FoundLink]:
-    """The devices of the old network. Raises Conflict if they have pods, or other ranges."""
+def unused(
+    kernel: NetlinkSocket, ranges: Collection[Prefix], bare: Collection[str] = ()
+) -> list[FoundLink]:
+    """The devices of the old network. Raises Conflict if it has pods, or they have other ranges.
+
+    The devices in `bare` also count without any address.
+    """
     everything = [links.decode(message) for message in kernel.dump(links.dump())]
     held = [a for a in map(addresses.decode, kernel.dump(addresses.dump())) if a and not a.scope]
     old: dict[int, FoundLink] = {}
@@ -37,9 +43,13 @@ def unused(kernel: NetlinkSocket, ranges: Collection[Prefix]) -> list[FoundLink]
                     "ranges of the migration: correct migration-from, or delete the device"
                 )
             old[device.index] = device
-        elif device.name in REMAINS.shared_devices and overlap(own, ranges):
+        elif device.name in _SHARED and overlap(own, ranges) if own else device.name in bare:
             old[device.index] = device
-    if pods := sorted(d.name for d in everything if d.master in old and d.index not in old):
+    ports = [d.name for d in everything if d.master in old and d.index not in old]
+    routed = [
+        d.name for d in everything if d.kind == "veth" and d.name.startswith(REMAINS.pod_links)
+    ]
+    if pods := sorted(ports + routed):
         named = ", ".join(pods[:_MAX_NAMED])
         raise Conflict(f"the old network still has pods on this node ({named}): restart them")
     return list(old.values())
@@ -47,6 +57,12 @@ def unused(kernel: NetlinkSocket, ranges: Collection[Prefix]) -> list[FoundLink]
 
 def remove(kernel: NetlinkSocket, device: FoundLink) -> None:
     """Removes a device with its routes."""
+    if device.name in REMAINS.kernel_devices:
+        held = filter(None, map(addresses.decode, kernel.dump(addresses.dump())))
+        own = [each for each in held if each.index == device.index]
+        removals = [addresses.remove(a.index, a.address, a.length, device.name) for a in own]
+        kernel.execute_all([links.bring_down(device.index, device.name), *removals])
+        return
     if device.kind != "openvswitch":
         kernel.execute_all([links.remove(device.name)])
         return
@@ -60,12 +76,16 @@ def remove(kernel: NetlinkSocket, device: FoundLink) -> None:
 
 
 def remove_routes(kernel: NetlinkSocket, old: Prefix, peers: Collection[Prefix]) -> Iterator[str]:
-    """Removes and names the routes via peers to parts of a range, as flannel's host-gw has."""
+    """Removes and names the routes to parts of a range that no device of the old network has.
+
+    Those of flannel's host-gw have the protocol of an administrator's routes, and lead to a peer.
+    """
     for message in kernel.dump(routes.dump(old.family)):
         route = routes.decode(message)
-        if route is None or (route.table, route.protocol) != (MAIN_TABLE, _RTPROT_BOOT):
+        if route is None or route.table != MAIN_TABLE or not old.contains(route.destination):
             continue
-        if old.contains(route.destination) and old != route.destination and route.gateway in peers:
+        is_plain = route.protocol == _RTPROT_BOOT and old != route.destination
+        if route.protocol in REMAINS.route_protocols or (is_plain and route.gateway in peers):
             name = f"route {route.destination}"
             request = wire.Request(routes.RTM_DELROUTE, 0, message.payload, name, (errno.ESRCH,))
             kernel.execute_all([request])

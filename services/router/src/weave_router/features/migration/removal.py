@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Collection
 
-from weave_kubernetes.old_networks import REMAINS, k3s
+from weave_kubernetes.old_networks import ALL, REMAINS, k3s
 from weave_kubernetes.old_networks.form import Remains
 from weave_model.prefix import Prefix
 from weave_netlink import wire
@@ -33,7 +33,9 @@ _PAUSES_S = (0, 0.1, 0.5)
 def remove(ranges: Collection[Prefix], peers: Collection[Prefix]) -> tuple[list[str], list[str]]:
     """Returns what was removed, and what is left. Raises Conflict and OSError."""
     with NetlinkSocket() as kernel, TransactionSocket() as firewall:
-        found = devices.unused(kernel, ranges)
+        # Calico takes the address from its tunnel when its pool is deleted, but leaves it up.
+        with_rules = (each.remains for each in ALL if _has_rules(firewall, each.remains))
+        found = devices.unused(kernel, ranges, Remains.of_all(with_rules).kernel_devices)
         # To read a table of iptables-legacy creates it. So only devices without rules in nftables
         # are a reason to look, and they stay as that reason.
         is_legacy = found and not old_rules.chains(firewall, REMAINS)
@@ -61,6 +63,11 @@ def remove_k3s_policies() -> tuple[list[str], list[str]]:
         removed = [f"chain {name}" for name in old_rules.remove(firewall, old)]
         sets, left = _remove_ipsets(firewall, old.ipsets)
         return removed + sets, left
+
+
+def _has_rules(firewall: TransactionSocket, old: Remains) -> bool:
+    """The ipsets outlive the rules in iptables-legacy."""
+    return bool(old_rules.chains(firewall, old) or _ipsets(firewall, old.ipsets))
 
 
 def _remove_ipsets(

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import socket
 import struct
 
+from weave_kubernetes.old_networks import felix
 from weave_netlink import wire
 from weave_netlink.nftables import Code
 from weave_router.core.rules.catch_all import Effect, ForeignRule
@@ -26,6 +28,7 @@ _NFPROTO, _L4PROTO, _STATE, _EQUAL, _UNEQUAL = 15, 16, 0, 0, 1
 _PROTOCOL_FIELDS = ([1, 9, 1], [1, 6, 1])
 # match_flags, invert_flags and state_mask of iptables' conntrack match (xt_conntrack_mtinfo3).
 _CONNTRACK = struct.Struct("=146xHHH")
+_OF_FELIX = re.compile(felix.RULE_COMMENT.encode())
 _ONLY_STATE, _STATE_ALIAS, _NEW = 1, 1 << 13, 8
 
 
@@ -37,6 +40,10 @@ def describe(rule: Rule) -> ForeignRule:
     code, target = rule.verdict
     effect = Effect.REFUSE if names & _REJECTS else _VERDICTS.get(code)
     if effect is None and names <= {"limit", *_NO_CONDITIONS}:
+        return ForeignRule(rule.handle, Effect.LOG)
+    # Felix keeps two rules last that refuse nothing. Behind them, ours would move for ever.
+    is_last = rule.chain == "FORWARD" and _OF_FELIX.search(rule.notes + rule.body)
+    if is_last and effect in (None, Effect.ACCEPT):
         return ForeignRule(rule.handle, Effect.LOG)
     if not conditions or (target and _selects_new(conditions)):
         return ForeignRule(rule.handle, effect or Effect.HARMLESS, target)

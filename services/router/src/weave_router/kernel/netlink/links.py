@@ -163,6 +163,11 @@ def bring_up(index: int, subject: object) -> Request:
     return Request(RTM_NEWLINK, 0, _IFINFO.pack(0, 0, index, _IFF_UP, _IFF_UP), subject)
 
 
+def bring_down(index: int, subject: object) -> Request:
+    """Brings the device with this index down."""
+    return Request(RTM_NEWLINK, 0, _IFINFO.pack(0, 0, index, 0, _IFF_UP), subject)
+
+
 def leave_group(intruder: Intruder) -> Request:
     """Moves a device into the default group. Succeeds if the device is already gone."""
     payload = _IFINFO.pack(0, 0, 0, 0, 0) + wire.text(_IFLA_IFNAME, intruder.link)

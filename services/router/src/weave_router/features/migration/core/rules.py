@@ -17,8 +17,9 @@ from weave_router.core.rules.expressions import HEADER, hook
 from weave_router.core.rules.options import Addition, RulesetOptions
 from weave_router.core.rules.wireguard import Encryption
 
-# Weave Net's sleeve and fastdp, and flannel's VXLAN. `weave migration check` refuses other ports.
+# Weave Net's sleeve and fastdp, and VXLAN. `weave migration check` refuses other ports.
 _TUNNEL_PORTS = ", ".join(str(port) for port in (4789, 6783, 6784, 8472) if port not in ALL_PORTS)
+_IPIP = 4
 _OWN_PORTS = f"{ALL_PORTS[0]}-{ALL_PORTS[-1]}"
 _SPOOFED = "counter name spoofed"
 _OLD_TUNNEL = "new pods must not reach the tunnel of the old network"
@@ -95,7 +96,7 @@ def _leaving(old: OldNetwork) -> list[str]:
 
 def _guard_in(old: OldNetwork) -> list[str]:
     """For `guard_in`: new pods cannot reach the old tunnel of this node."""
-    return [drop(_to_old_tunnel(f), _OLD_TUNNEL) for _, _, f in _ranges(old)]
+    return [drop(each, _OLD_TUNNEL) for _, _, f in _ranges(old) for each in _to_old_tunnel(f)]
 
 
 def _mesh_in(old: OldNetwork) -> list[str]:
@@ -106,7 +107,7 @@ def _mesh_in(old: OldNetwork) -> list[str]:
 def _new_out(old: OldNetwork) -> Iterator[str]:
     """For `new_out`: the same two for the ports of peers."""
     for prefix, ip, f in _ranges(old):
-        yield drop(f"{_to_old_tunnel(f)} {ip} daddr @peers{f}", _OLD_TUNNEL)
+        yield from (drop(f"{each} {ip} daddr @peers{f}", _OLD_TUNNEL) for each in _to_old_tunnel(f))
         yield f"{ip} saddr {prefix} {ip} daddr @peers{f} goto mesh_ports"
 
 
@@ -135,8 +136,9 @@ def _ranges(old: OldNetwork) -> list[tuple[Prefix, str, Family]]:
     return [(each, HEADER[each.family], each.family) for each in reversed(old.ranges)]
 
 
-def _to_old_tunnel(family: Family) -> str:
-    return f"udp dport {{ {_TUNNEL_PORTS} }} {HEADER[family]} saddr @universe{family}"
+def _to_old_tunnel(family: Family) -> list[str]:
+    tunnels = f"udp dport {{ {_TUNNEL_PORTS} }}", f"meta l4proto {_IPIP}"
+    return [f"{each} {HEADER[family]} saddr @universe{family}" for each in tunnels]
 
 
 def _all_devices(old: OldNetwork) -> str:
