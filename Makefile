@@ -337,10 +337,10 @@ e2e: root setup ## A real three-node Kubernetes on this machine; needs root, and
 	$(if $(WITH_SITES)$(findstring conformance,$(E2E)),$(BIN)/python -m tests.k8s.conformance.programs)
 	$(ENCLOSED_PYTEST) --timeout 600 $(if $(NIGHTLY),,-m 'not nightly') $(E2E) $(ARGS)
 
-e2e-migration: root setup ## Move real clusters from stand-ins of Weave Net and flannel, under traffic; needs what e2e needs; ARGS='-k flannel'
+e2e-migration: root setup ## Move real clusters from stand-ins of the old networks, under traffic; needs what e2e needs; ARGS='-k flannel'
 	scripts/install-debian-packages cluster
 	$(IMAGES_IF_MISSING)
-	$(BIN)/python -m tests.k8s.cluster download
+	$(BIN)/python -m tests.k8s.downloads
 	$(ENCLOSED_PYTEST) --timeout 1500 tests/k8s/migration/move.py $(ARGS)
 
 e2e-egress: root setup ## The steps of docs/egress.md with CoreDNS, keepalived, nginx and Java, under churn and faults; needs what e2e needs, and micromamba

@@ -201,6 +201,21 @@ async def test_node_stays_switched_without_its_label_once_the_old_agents_are_gon
     assert agent.conflist.exists()
 
 
+async def test_only_a_switched_node_takes_back_that_calico_has_left_it(agent, server):
+    def status():
+        return server.objects[NODE]["status"]["conditions"][0]["status"]
+
+    down = {"type": "NetworkUnavailable", "status": "True", "reason": "CalicoIsDown"}
+    await server.patch(NODE, {"status": {"conditions": [down]}})
+    await agent.start()
+    await agent.says("beside")
+    assert status() == "True"
+
+    await agent.label("true")
+
+    await eventually(lambda: status() == "False")
+
+
 async def test_node_without_a_migration_does_not_ask_the_api_server(agent, server, monkeypatch):
     await agent.start(old="")
     answers, step = [], agent.sidecar._step

@@ -145,6 +145,18 @@ def test_our_rule_moves_behind_an_appended_rule_also_after_a_restore(a, b):
     assert a.netns.run("iptables-nft", "-S").count("weave-net") == 1
 
 
+def test_rules_that_felix_keeps_last_stay_last(a, b):
+    sign = "-A FORWARD -m comment --comment cali:S93hcgKJrXEqnTfs"
+    last = f"{sign} -m mark --mark 0x400/0x400 -j ACCEPT; {sign} -j MARK --set-xmark 0x400/0x400"
+    iptables(a, f"-P FORWARD DROP; -A FORWARD {BAN} -j DROP; {last}")
+
+    a.reconcile()
+
+    assert_only_the_ban_holds(a, b)
+    rules = a.netns.run("iptables-nft", "-S", "FORWARD").splitlines()
+    assert ["weave-net" in each for each in rules[-3:]] == [True, False, False]
+
+
 def test_rule_of_a_former_release_moves(a, b):
     former = f'meta mark & 0x100000 == 0x100000 accept comment "{ruleset.FOREIGN_COMMENT}"'
     forward_chain(a, f"policy drop; {former}; udp dport 5432 drop")

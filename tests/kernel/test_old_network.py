@@ -31,7 +31,7 @@ OF_OTHERS = """
         $program -A OUTPUT -m policy --dir out --pol none -m mark --mark 7 -j DROP
     done
 """
-BOTH = pytest.mark.parametrize("kind", ["weave", "flannel"])
+KINDS = pytest.mark.parametrize("kind", ["weave", "flannel", "calico"])
 
 
 @pytest.fixture
@@ -51,6 +51,8 @@ def test_bridge_that_passes_no_policy_is_named(host: Netns, start: str, tables: 
 
     assert f"{setting}=1" in host.call(lambda: why_unfiltered(old, pods))
     assert not host.call(lambda: why_unfiltered(old, pods[:1]))
+    host.run("ip", "link", "add", "cali0123456789a", "type", "veth")
+    assert not host.call(lambda: why_unfiltered(old, pods))
 
 
 def test_kernel_takes_the_rules_for_both_families(host: Netns) -> None:
@@ -115,7 +117,56 @@ def test_removal_leaves_only_what_is_not_of_flannel(host: Netns, tmp_path: Path)
     assert "flannel" not in old.sh("nft list tables")
 
 
-@BOTH
+@pytest.mark.parametrize("mode", ["Always", "CrossSubnet"])
+def test_removal_leaves_only_what_is_not_of_calico(host, tmp_path, mode):
+    old = OldHost(host, "calico", tmp_path)
+    old.sh("""
+        ip route add 192.168.200.0/24 via 192.0.2.99
+        ip route add 172.20.0.0/24 via 192.0.2.2 proto bird
+        iptables -A INPUT -m comment --comment "mexicali: the office" -j ACCEPT
+        ipset create california hash:ip
+    """)
+    before = old.state()
+    old.install("iptables", f"--mode={mode}")
+    old.sh("""
+        ip route add blackhole 192.168.9.0/26 proto bird
+        nft 'add table ip calico; add chain ip calico filter-FORWARD'
+        nft 'add table arp calico-arp; add chain arp calico-arp filter-OUTPUT'
+        ip link add cali0123456789a type veth
+    """)
+    assert "still has pods on this node (cali0123456789a)" in old.remove()
+    old.sh("ip link delete cali0123456789a")
+
+    assert (old.remove(), old.remove()) == ("", "")
+    assert old.state() == before
+    assert "calico" not in old.sh("nft list tables")
+    assert old.sh("ipset list -name").split() == ["california"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "address", "is_closed"),
+    [
+        ("calico", "192.168.1.0/32", True),
+        ("calico", "", True),
+        ("calico", "198.51.100.1/32", False),
+        ("flannel", "", False),
+    ],
+)
+def test_tunl0_goes_down_only_if_it_is_that_of_calico(host, tmp_path, kind, address, is_closed):
+    """A bridge stands in for it, because many kernels lack IPIP."""
+    old = OldHost(host, kind, tmp_path)
+    old.install()
+    old.sh("ip link show tunl0 || ip link add tunl0 type bridge; ip link set tunl0 up")
+    if address:
+        old.sh(f"ip address add {address} dev tunl0")
+
+    assert old.remove() == ""
+
+    assert ("tunl0" not in old.sh("ip link show up")) == is_closed
+    assert "192.168." not in old.sh("ip address")
+
+
+@KINDS
 def test_removal_refuses_a_network_with_another_range(
     host: Netns, tmp_path: Path, kind: str
 ) -> None:
@@ -127,7 +178,7 @@ def test_removal_refuses_a_network_with_another_range(
     assert old.state() == before
 
 
-@BOTH
+@KINDS
 def test_legacy_rules_are_reported_until_their_program_has_run(
     host: Netns, tmp_path: Path, kind: str
 ) -> None:

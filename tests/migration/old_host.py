@@ -7,10 +7,11 @@ import sys
 from pathlib import Path
 
 from tests.kernel.namespaces import Netns
-from tests.migration import stand_in
+from tests.migration import calico_stand_in, stand_in
 from weave_model.prefix import Prefix
 from weave_router.features.migration import ranges
 
+RANGES = stand_in.RANGES | calico_stand_in.RANGES
 _REMOVE = """
 import sys
 from weave_model.prefix import Prefix
@@ -42,7 +43,8 @@ class OldHost:
             f"--{name}-dir={self._folder}/{name}" for name in ("conf", "bin", "state", "run")
         ]
         options = "--index=1", "--peers=192.0.2.1,192.0.2.2", f"--iptables={iptables}", *folders
-        program = "env", f"WEAVE_PASSWORD={password}", sys.executable, stand_in.__file__
+        module = stand_in if self._kind in stand_in.RANGES else calico_stand_in
+        program = "env", f"WEAVE_PASSWORD={password}", sys.executable, module.__file__
         command = self._host.command(*program, self._kind, *options, *others)
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as agent:
             line = agent.stdout.readline()
@@ -50,12 +52,12 @@ class OldHost:
         assert line == "ready\n"
 
     def store_ranges(self) -> None:
-        ranges.store(self._folder, (Prefix.parse(stand_in.RANGES[self._kind]),))
+        ranges.store(self._folder, (Prefix.parse(RANGES[self._kind]),))
 
     def remove(self, old: str = "") -> str:
         """What is left, or the error. The base port is read at import, so this is a process."""
         rights = "setpriv", "--bounding-set=-net_raw"
-        argv = *rights, *self._python, "-c", _REMOVE, old or stand_in.RANGES[self._kind]
+        argv = *rights, *self._python, "-c", _REMOVE, old or RANGES[self._kind]
         done = subprocess.run(
             self._host.command(*argv), capture_output=True, text=True, check=False
         )

@@ -187,6 +187,9 @@ async def test_finish_is_refused_too_early_and_can_be_repeated(server, present, 
     listed(server, "/api/v1/pods", {"metadata": {"namespace": "ns", "name": "a"}, "spec": spec})
     with pytest.raises(Refused, match="pod ns/a still runs flannel"):
         await init_containers()
+    spec["containers"] = [{"name": "calico-node", "image": "mirror/node:v3.32.1"}]
+    with pytest.raises(Refused, match="pod ns/a still runs Calico"):
+        await init_containers()
     listed(server, "/api/v1/pods")
     assert await init_containers() == ["init", "finish"]
 

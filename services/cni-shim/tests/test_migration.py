@@ -92,6 +92,19 @@ def test_switch_is_refused_if_pods_would_lose_something(folder, name, text, reas
     assert OURS not in names(folder)
 
 
+def test_node_switches_from_calico_and_keeps_no_file_of_it(folder, tmp_path):
+    (folder / OLD).rename(folder / "10-calico.conflist").write_text(listing("calico", "portmap"))
+    for path in (folder / "calico-kubeconfig", tmp_path / "calico", tmp_path / "calico-ipam"):
+        path.touch()
+    conflist = started(folder)
+
+    conflist.switch()
+    assert (tmp_path / "cni/old-plugin-1").read_text().startswith("calico\n")
+    conflist.remove_old_files(tmp_path)
+
+    assert (names(folder), names(tmp_path)) == ([OURS], ["cni", "net.d"])
+
+
 def test_old_files_stay_on_a_node_that_is_not_switched(folder, tmp_path):
     with pytest.raises(Conflict, match="not switched"):
         started(folder).remove_old_files(tmp_path)

@@ -10,12 +10,18 @@ from tests.k8s.binaries import find
 from tests.k8s.cluster import ROOT
 from tests.k8s.host_files import with_libraries
 from tests.k8s.ordinary_hosts import PLUGINS, is_bare
-from tests.migration.stand_in import RANGES
+from tests.migration import calico_stand_in, stand_in
 from weave_lab import oci
 
-NAMES = {"weave": "weave-net", "flannel": "kube-flannel-ds"}
+RANGES = stand_in.RANGES | calico_stand_in.RANGES
+NAMES = {
+    "weave": "weave-net",
+    "flannel": "kube-flannel-ds",
+    "calico": "calico-node",
+    "canal": "canal",
+}
 PASSWORD = "password-of-the-old-network"
-_IMAGES = {"weave": "weave-kube", "flannel": "flannel", "proxy": "kube-proxy"}
+_IMAGES = {"weave": "weave-kube", "flannel": "flannel", "calico": "node", "proxy": "kube-proxy"}
 _RBAC = "rbac.authorization.k8s.io"
 
 
@@ -29,8 +35,8 @@ def furnish(cluster, iptables):
     for node in cluster.nodes:
         if is_bare(node):
             shutil.copytree(PLUGINS, node.folder / "cni-bin", dirs_exist_ok=True)
-        if iptables == "iptables-legacy":
-            # Legacy rules cannot undo a DROP of iptables-nft.
+        if iptables != "iptables":
+            # Rules in another place cannot undo a DROP of iptables-nft.
             node.exec("iptables", "-P", "FORWARD", "ACCEPT")
 
 
@@ -46,9 +52,9 @@ conntrack: {{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeo
 """
     command = f"{find('kube-proxy')} --config=/run/settings/config.conf --hostname-override=$NODE"
     probe = {"httpGet": {"port": 10256, "path": "/healthz"}, "periodSeconds": 1}
-    return _listed(
-        _object("v1", "ConfigMap", "kube-proxy", data={"config.conf": settings}),
-        _daemonset("kube-proxy", "proxy", command, readinessProbe=probe),
+    return listed(
+        system_object("v1", "ConfigMap", "kube-proxy", data={"config.conf": settings}),
+        daemonset("kube-proxy", "proxy", command, readinessProbe=probe),
     )
 
 
@@ -67,23 +73,25 @@ def old_manifest(cluster, kind, iptables, *, has_password):
     if kind == "flannel":
         env = [{"name": "FLANNELD_IP_MASQ", "value": "true"}]
     roles = [
-        _object(f"{_RBAC}/v1", role + suffix, name, **fields)
+        system_object(f"{_RBAC}/v1", role + suffix, name, **fields)
         for role in ("Role", "ClusterRole")
         for suffix, fields in (
             ("", {}),
             ("Binding", {"roleRef": {"apiGroup": _RBAC, "kind": role, "name": name}}),
         )
     ]
-    return _listed(
-        _object("v1", "ServiceAccount", name),
-        _object("v1", "ConfigMap", name, data=data),
-        _object("v1", "Secret", name, stringData={"password": PASSWORD if has_password else ""}),
+    return listed(
+        system_object("v1", "ServiceAccount", name),
+        system_object("v1", "ConfigMap", name, data=data),
+        system_object(
+            "v1", "Secret", name, stringData={"password": PASSWORD if has_password else ""}
+        ),
         *roles,
-        _daemonset(name, kind, command, env),
+        daemonset(name, kind, command, env),
     )
 
 
-def _daemonset(name, image, command, env=(), **fields):
+def daemonset(name, image, command, env=(), **fields):
     container = {
         "name": _IMAGES[image],
         "image": f"localhost/{_IMAGES[image]}:1",
@@ -114,13 +122,13 @@ def _daemonset(name, image, command, env=(), **fields):
     labels = {"name": name}
     template = {"metadata": {"labels": labels}, "spec": pod}
     spec = {"selector": {"matchLabels": labels}, "template": template}
-    return _object("apps/v1", "DaemonSet", name, spec=spec)
+    return system_object("apps/v1", "DaemonSet", name, spec=spec)
 
 
-def _object(version, kind, name, **fields):
+def system_object(version, kind, name, **fields):
     metadata = {"name": name, "namespace": "kube-system", "labels": {"name": name}}
     return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
 
-def _listed(*items):
+def listed(*items):
     return json.dumps({"apiVersion": "v1", "kind": "List", "items": items})

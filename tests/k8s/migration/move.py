@@ -12,12 +12,16 @@ from tests.k8s.conftest import ARCHIVE
 from tests.k8s.k3s.stand_in import PODS, SERVICES, K3s
 from tests.k8s.k3s.steps import POLICY_RULES, K3sMove
 from tests.k8s.migration import before, shop
+from tests.k8s.migration.calico import CalicoMove
 from tests.k8s.migration.steps import SYSTEM, Case, Move
 
 CASES = {
     "weave-encrypted": Case("weave", "iptables", "10.32.0.0/11", is_encrypted=True),
     "weave-nftables": Case("weave", "nftables", "10.32.0.0/11", iptables="iptables-legacy"),
     "flannel": Case("flannel", "iptables", "10.244.0.0/15"),
+    # No private CIDR contains both ranges, so kube-proxy gets none.
+    "calico": Case("calico", "iptables", "", mode="CrossSubnet"),
+    "canal": Case("canal", "iptables", "10.42.0.0/15", values="fastPath: auto"),
 }
 
 
@@ -51,7 +55,8 @@ def move(request, tmp_path):
     case = CASES[request.param]
     cluster = Cluster(3, pods=before.RANGES[case.kind], services="10.96.0.0/16")
     with under_traffic(request, request.param, cluster, before.write_images(tmp_path)) as traffic:
-        yield Move(case, cluster, tmp_path, traffic)
+        steps = CalicoMove if case.kind in ("calico", "canal") else Move
+        yield steps(case, cluster, tmp_path, traffic)
 
 
 @pytest.fixture
@@ -84,7 +89,8 @@ def test_cluster_moves_without_a_wrong_connection(move):
             "delete", "pods", "-l", f"app in (open-{third.name},guarded-{third.name})"
         )
     move.weave("verify")
-    assert move.page.unused == set()
+    is_calico = isinstance(move, CalicoMove)
+    assert move.page.unused == ({"Delete the old manifest"} if is_calico else set())
 
 
 def test_k3s_moves_without_a_wrong_connection(k3s_move):

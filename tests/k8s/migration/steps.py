@@ -24,6 +24,8 @@ OLD_PARTS = {
     "weave": r"^weave |^weaver?-(?!host|wg)\S+$|vethwe|datapath|vxlan-6784|WEAVE|-[io] weave "
     r"|10\.32\.0\.0/12|port 6784|10-weave|bin/weave-(net|ipam|plugin)|netdata",
     "flannel": r"flannel|FLANNEL|cni0|networks/cbr0|10\.244\.0\.0/16",
+    "calico": r"cali|192\.168\.",
+    "canal": r"cali|canal|flannel|FLANNEL|k8s-pod-network/|10\.42\.",
 }
 
 
@@ -34,6 +36,10 @@ class Case:
     wide_range: str
     iptables: str = "iptables"
     is_encrypted: bool = False
+    # The vxlanMode of Calico's pool.
+    mode: str = "Always"
+    # Chart values besides those of the check.
+    values: str = ""
 
 
 class Move:
@@ -45,10 +51,14 @@ class Move:
         self.old_range = before.RANGES[case.kind]
         self.old_daemonset = f"daemonset/{before.NAMES[case.kind]}"
 
+    def old_manifest(self):
+        kind, iptables, has_password = self.case.kind, self.case.iptables, self.case.is_encrypted
+        return before.old_manifest(self.cluster, kind, iptables, has_password=has_password)
+
     def start_old_network(self):
         case, cluster = self.case, self.cluster
         before.furnish(cluster, case.iptables)
-        old = before.old_manifest(cluster, case.kind, case.iptables, has_password=case.is_encrypted)
+        old = self.old_manifest()
         (self.folder / "old-network.yaml").write_text(old)
         for manifest in (before.proxy_manifest(cluster, case.proxy_mode, self.old_range), old):
             cluster.kubectl("apply", "-f", "-", stdin=manifest)
@@ -67,17 +77,24 @@ class Move:
     def install(self):
         text = self.page.run("Check", status=1)
         assert self.case.wide_range in text
-        assert "default/guarded" in text
+        assert "default/guarded" in text or self.case.kind in ("calico", "canal")
         assert before.PASSWORD not in text
         self.page.run("Widen kube-proxy's clusterCIDR")
-        values = yaml.safe_load(self.page.run("Check"))
-        (self.new_range,), self.name = values["ipam"]["ranges"], values.get("name", "weave-net")
         # The traffic begins only now: a kube-proxy that restarts can itself refuse a connection.
         for node in self.cluster.nodes:
             self.take_pods(node, self.old_range)
+        self.prepare()
+        values = yaml.safe_load(self.page.run("Check"))
+        (self.new_range,), self.name = values["ipam"]["ranges"], values.get("name", "weave-net")
+        if self.case.values:
+            values |= yaml.safe_load(self.case.values)
+            (self.folder / "migration.yaml").write_text(yaml.safe_dump(values))
         self.page.run("Install")
         self.wait_for_status("migration switch node1")
         self.traffic.has_policies = True
+
+    def prepare(self):
+        """Removes the other causes of a STOP. Weave Net and flannel have none."""
 
     @contextmanager
     def renewing_pods(self, node, expected_range):
@@ -134,11 +151,14 @@ class Move:
         self.page.run("Install")
         self.traffic.verify()
 
-    def finish(self):
+    def remove_old_network(self):
         self.wait_for_status("delete the old manifest")
+        self.page.run("Delete the old manifest")
+
+    def finish(self):
         ours = "helm get manifest weave-net -n kube-system | kubectl get -o name -f -"
         objects = self.page.shell(ours)
-        self.page.run("Delete the old manifest")
+        self.remove_old_network()
         assert self.page.shell(ours) == objects
         self.wait_for_status("migration.from=")
         self.page.run("Finish", NAME=self.name)

@@ -1,4 +1,4 @@
-"""Router and npc beside stand-ins for Weave Net and flannel."""
+"""Router and npc beside stand-ins for Weave Net, flannel and Calico."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from tests.lab.encryption.encrypted_lab import WITH_SLEEVE, is_encrypted, sleeve
 from tests.lab.kubernetes import passes
 from tests.lab.migration.two_networks import TwoNetworks, finish, sh, status, two_networks
 from tests.lab.multicast.members import assert_groups_work
+from tests.migration.old_host import RANGES
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2 as pb
 from weave_lab import Node, Pod
@@ -22,14 +23,15 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 OLD = ("old-web-n1", "old-db-n1", "old-db-n2", "old-other-n2")
 NEW = ("new-db-n1", "new-web-n2")
-KINDS = ("weave", "flannel")
+KINDS = ("weave", "flannel", "calico")
 FAST = {
     "WEAVE_FAST_PATH": "auto",
     "WEAVE_FAST_PATH_DELAY": "1s",
     "WEAVE_PROGRAMS": str(Path(__file__).parents[3] / "services/router/bpf/build/flow_cache.o"),
 }
 OF_OLD = re.compile(
-    r"(?i)flannel|cni0|10\.244\.|10\.32\.|(?-i:WEAVE|Weave)|weave[ :]|datapath|0x20000"
+    r"(?i)cali|192\.168\.|flannel|cni0|10\.244\.|10\.32\."
+    r"|(?-i:WEAVE|Weave)|weave[ :]|datapath|0x20000"
 )
 # The Services, and our bridge by its hardware address.
 OURS = re.compile("DNAT|0e:ee:ee:ee:ee:01")
@@ -53,7 +55,9 @@ def talking(both: TwoNetworks, client: str, server: str) -> Talk:
     return talk
 
 
-@pytest.mark.parametrize("kind", ["weave", pytest.param("flannel", marks=pytest.mark.nightly)])
+@pytest.mark.parametrize(
+    "kind", ["weave", "calico", pytest.param("flannel", marks=pytest.mark.nightly)]
+)
 def test_pods_keep_connections_sources_and_policies_through_a_migration(kind: str) -> None:
     with two_networks(kind) as both:
         n1 = both.lab.node("n1")
@@ -68,7 +72,7 @@ def test_pods_keep_connections_sources_and_policies_through_a_migration(kind: st
         # The old agent gets its ports and its log group again.
         both.start_old()
         assert not status(n1).problems
-        assert "Migration: from 10." in sh(n1, "weave status; weave verify")
+        assert f"Migration: from {RANGES[kind]}" in sh(n1, "weave status; weave verify")
         why = sh(n1, "weave why default/new-db-n1 default/old-other-n2 8000")
         assert "is in the old network" in why
         assert "the connection works" in why
@@ -142,20 +146,26 @@ def test_networks_reach_each_other_while_weave_net_is_in_sleeve_mode():
         both.wait_right()
 
 
-def test_new_pod_does_not_reach_the_tunnel_ports_of_flannel():
+def test_new_pod_does_not_reach_the_tunnels_of_the_old_network():
     with two_networks("flannel") as both:
         start_both(both)
         pod, n1 = both.pods["new-web-n2"], both.lab.node("n1")
         ports = 4789, 8472, 9999
-        rules = "".join(f"udp dport {port} counter; " for port in ports)
+        rules = "ip protocol 4 counter; " + "".join(f"udp dport {n} counter; " for n in ports)
         hook = "type filter hook input priority 500"
         sh(n1, f"nft 'table ip seen {{ chain tunnels {{ {hook}; {rules}}}; }}'")
 
+        ipip = (
+            f"from socket import *; socket(AF_INET, SOCK_RAW, 4).sendto(b'x', ({n1.address!r}, 0))"
+        )
+        for sender in (pod, both.pods["new-db-n1"]):
+            sh(sender, f'{sys.executable} -c "{ipip}"')
         for port in ports:
             sh(pod, f"bash -c 'echo >/dev/udp/{n1.address}/{port}'")
 
         wait_until(lambda: "9999 counter packets 1" in sh(n1, "nft list table ip seen"))
-        assert re.findall(r"packets (\d+)", sh(n1, "nft list table ip seen")) == ["0", "0", "1"]
+        counts = re.findall(r"packets (\d+)", sh(n1, "nft list table ip seen"))
+        assert counts == ["0", "0", "0", "1"]
 
 
 def test_networks_reach_each_other_through_a_relay() -> None:
@@ -170,8 +180,11 @@ def test_networks_reach_each_other_through_a_relay() -> None:
         both.wait_right()
 
 
-def test_networks_reach_each_other_with_the_fast_path() -> None:
-    with two_networks("weave", FAST) as both:
+@pytest.mark.parametrize("kind", ["weave", "calico"])
+def test_networks_reach_each_other_with_the_fast_path(kind: str) -> None:
+    with two_networks(kind, FAST) as both:
+        for node in both.lab.nodes():
+            sh(node, "iptables -P FORWARD DROP")
         start_both(both)
         talks = talking(both, "new-web-n2", "new-db-n1"), talking(both, "old-web-n1", "new-web-n2")
 
@@ -185,6 +198,8 @@ def test_networks_reach_each_other_with_the_fast_path() -> None:
 def test_networks_reach_each_other_on_direct_paths(kind: str) -> None:
     with two_networks(kind, {"WEAVE_DIRECT": "true"}) as both:
         start_both(both)
+        if kind == "calico":
+            both.start_old(others="--mode CrossSubnet")
         if kind == "flannel":
             # Its backend host-gw.
             n1, n2 = both.lab.nodes()

@@ -14,9 +14,11 @@ from pathlib import Path
 
 from tests.lab.encryption.encrypted_lab import router_of
 from tests.lab.kubernetes import FROM_WEB, PODS, Cluster, pod_object
-from tests.migration import stand_in, talk
+from tests.migration import calico_stand_in, stand_in, talk
+from tests.migration.old_host import RANGES
 from tests.waiting import wait_until
 from weave.router.v1 import router_pb2
+from weave_kubernetes.old_networks import felix
 from weave_lab import Lab, LabSpec, Node, Pod
 
 
@@ -40,7 +42,7 @@ class TwoNetworks:
     def __init__(self, lab: Lab, kind: str, stack: ExitStack) -> None:
         self.lab, self.kind, self.stack = lab, kind, stack
         self.cluster = Cluster(lab)
-        self.option = {"WEAVE_MIGRATION_FROM": stand_in.RANGES[kind]}
+        self.option = {"WEAVE_MIGRATION_FROM": RANGES[kind]}
         self.pods: dict[str, Pod] = {}
         self._services: dict[str, str] = {}
         self._agents = stack.enter_context(ExitStack())
@@ -51,7 +53,8 @@ class TwoNetworks:
         peers = ",".join(node.address for node in self.lab.nodes())
         for index, node in enumerate(self.lab.nodes(), 1):
             options = f"{self.kind} --index {index} --peers {peers} --iptables {iptables} {others}"
-            self._agents.enter_context(_running(node, stand_in.__file__, *options.split()))
+            module = stand_in if self.kind in stand_in.RANGES else calico_stand_in
+            self._agents.enter_context(_running(node, module.__file__, *options.split()))
 
     def start_new(self) -> None:
         for node in self.lab.nodes():
@@ -141,7 +144,8 @@ def _python(file: str, *arguments: str) -> list[str]:
 
 @contextmanager
 def _running(place: Node | Pod, file: str, *arguments: str) -> Iterator[None]:
-    command = [*place.enter(), *_python(file, *arguments)]
+    pinned = "env", f"FELIX_IPTABLESMARKMASK={felix.MASK}"
+    command = [*place.enter(), *pinned, *_python(file, *arguments)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout.readline() == "ready\n"

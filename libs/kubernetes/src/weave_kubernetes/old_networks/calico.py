@@ -72,7 +72,7 @@ def _untested(sight: Sight) -> Iterator[str]:
             "Reach pods and Services without these routes, and delete the peers."
         )
     if not pools or given.get("CALICO_NETWORKING_BACKEND") == "none":
-        yield f"Calico only enforces policies here, and another network connects the pods. {felix.UNTESTED}."
+        yield f"Calico only enforces policies here. {felix.UNTESTED}."
     elif is_true(given.get("USE_POD_CIDR")):
         yield f"Calico takes addresses from host-local instead of its IPPool. {felix.UNTESTED}."
     elif any(":" in each["spec"]["cidr"] for each in pools):

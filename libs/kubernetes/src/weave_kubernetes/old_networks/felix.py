@@ -50,10 +50,10 @@ RESOURCES = (_CONFIGURATIONS, _VERSION, _HOST_ENDPOINTS, *_POLICIES, *_ADMIN_POL
 
 _CONTAINER = "calico-node"
 _OPERATOR_NAMESPACE = "calico-system"
-_OUR_MARKS, _DEFAULT_MASK = 0xFFF00000, 0xFFFF0000
+OUR_MARKS, _DEFAULT_MASK = 0xFFF00000, 0xFFFF0000
 # Felix needs five bits, and a sixth for some logs. These two low ones are free of kube-proxy's,
 # portmap's and wg-quick's.
-_MASK = 0xF1400
+MASK = 0xF1400
 _FIRST_WITH_NFTABLES, _FIRST_WITH_CLUSTER_POLICIES = (3, 29), (3, 32)
 _FIXED = re.compile(r"cni\.projectcalico\.org/(ipAddrs|ipAddrsNoIpam|floatingIPs|hwAddr)$")
 _EXTRAS = re.compile(r"cni\.projectcalico\.org/allowedSourcePrefixes|qos\.projectcalico\.org/")
@@ -154,7 +154,7 @@ def pins(
     if is_of_operator(sight):
         commands = (*filter(None, [patch]), *_mask_patches(sight, masks))
     else:
-        wanted = {**others, **{f"FELIX_{name.upper()}": f"{_MASK:#x}" for name in masks}}
+        wanted = {**others, **{f"FELIX_{name.upper()}": f"{MASK:#x}" for name in masks}}
         words = " ".join(f"{name}={value}" for name, value in wanted.items())
         commands = (f"{_of_daemonset(metadata, 'set env')} -c {_CONTAINER} {words}",)
     text = f"{'. '.join(harms)}. To prevent that, run these commands before the install."
@@ -205,13 +205,13 @@ def _masks(sight: Sight, name: str) -> list[str]:
 
 def _is_apart(mask: str) -> bool:
     try:
-        return not int(mask, 0) & _OUR_MARKS
+        return not int(mask, 0) & OUR_MARKS
     except ValueError:
         return False
 
 
 def _mask_patches(sight: Sight, masks: Sequence[str]) -> Iterator[str]:
-    patch = json.dumps({"spec": dict.fromkeys(masks, _MASK)}, separators=(",", ":"))
+    patch = json.dumps({"spec": dict.fromkeys(masks, MASK)}, separators=(",", ":"))
     places = ["default", *(place for name in masks for place in _configured(sight, name))]
     for place in dict.fromkeys(places if masks else ()):
         yield f"kubectl patch {_CONFIGURATIONS} {place} --type=merge -p '{patch}'"
