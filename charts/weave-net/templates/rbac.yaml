@@ -33,6 +33,18 @@ rules:
     resources: [configmaps]
     resourceNames: [kube-proxy, kubeadm-config]
     verbs: [get]
+  # Policies of other networks, which are not enforced. An agent that waits names them, too.
+  - apiGroups: [crd.projectcalico.org, projectcalico.org]
+    resources: [globalnetworkpolicies, networkpolicies]
+    verbs: [list]
+  - apiGroups: [cilium.io]
+    resources: [ciliumclusterwidenetworkpolicies, ciliumnetworkpolicies]
+    verbs: [list]
+  # Tells whether that group is only Calico's aggregated API server, which may be dead.
+  - apiGroups: [apiregistration.k8s.io]
+    resources: [apiservices]
+    resourceNames: [v3.projectcalico.org]
+    verbs: [get]
   {{- if .Values.networkPolicy.enabled }}
   # Policies, and the objects that policies select.
   - apiGroups: [""]

@@ -15,6 +15,9 @@ ALWAYS = {
     "services": "list",
     "servicecidrs": "list",
     "configmaps kube-proxy kubeadm-config": "get",
+    "globalnetworkpolicies networkpolicies": "list",
+    "ciliumclusterwidenetworkpolicies ciliumnetworkpolicies": "list",
+    "apiservices v3.projectcalico.org": "get",
 }
 POLICIES = {
     "pods": "list watch",

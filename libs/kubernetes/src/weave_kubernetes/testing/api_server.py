@@ -23,7 +23,7 @@ TOKEN = "a-token"  # noqa: S105 - of no real server
 _LISTS = (
     *("nodes", "configmaps", "pods", "namespaces", "services"),
     *("networkpolicies", "clusternetworkpolicies", "servicecidrs", "events"),
-    "customresourcedefinitions",
+    *("customresourcedefinitions", "globalnetworkpolicies", "ciliumnetworkpolicies"),
 )
 _POLICY_GROUP = "/apis/policy.networking.k8s.io"
 _DEFINITION = (
