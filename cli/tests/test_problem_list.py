@@ -197,3 +197,10 @@ def test_notices_pause_while_a_cause_keeps_changing():
     told = [t for t in range(0, 1000, 10) if notices.look([replace(SCARCE, cause=f"{t}")], "", t)]
 
     assert told == [0, LASTS_S, LASTS_S + PAUSE_S]
+
+
+def test_notices_do_not_repeat_the_one_event_about_lost_policies_on_each_node():
+    notices, lost = Notices(), Problem("npc", "policies-lost", Severity.ERROR, "gone", "Apply")
+    notices.look([lost], "", 0)
+
+    assert reasons(notices, [lost], "", LASTS_S) == []

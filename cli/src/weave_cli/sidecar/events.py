@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
+from weave_kubernetes import lost_policies
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused
 from weave_kubernetes.node_events import EventWriter, Notice
 from weave_model.problem import Problem, Severity
@@ -63,6 +64,8 @@ class Notices:
             each
             for each in problems
             if each.severity is not Severity.WAITING and now - self._since[_key(each)] >= LASTS_S
+            # It is the same on all nodes, and has one Event for the cluster.
+            if each.kind != lost_policies.KIND
         ]
         if not lasting:
             self._told = frozenset()
