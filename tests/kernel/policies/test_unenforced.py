@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from tests.kernel.policies.rig import CLOSED
 from weave.npc.v1 import npc_pb2
+from weave_kubernetes.testing.foreign import (
+    CALICO_V1,
+    CILIUM_V2,
+    define_cluster_policies,
+    delete_definition,
+    put_foreign,
+)
 from weave_npc.policies import unenforced
 from weave_npc.service.service import NpcService
 from weave_runtime.testing.waiting import eventually
@@ -59,3 +67,60 @@ async def test_report_follows_the_objects(rig, monkeypatch):
 
         await rig.api.put(path, {"items": []})
         await eventually(lambda: not problems)
+
+
+@pytest.mark.parametrize(
+    ("version", "plural", "name", "about"),
+    [
+        (CALICO_V1, "globalnetworkpolicies", "vault", "GlobalNetworkPolicy (Calico)"),
+        (CALICO_V1, "networkpolicies", "shop/db", "NetworkPolicy (Calico)"),
+        (CILIUM_V2, "ciliumnetworkpolicies", "shop/db", "CiliumNetworkPolicy (Cilium)"),
+    ],
+)
+async def test_policy_of_another_network_is_reported(rig, version, plural, name, about):
+    await put_foreign(rig.api, version, plural, name)
+    await rig.put_policy("db", CLOSED)
+
+    async with rig.service() as made:
+        event = await rig.event("WeavePolicyProblem")
+        [problem] = [each for each in NpcService(made).problems() if each.kind == "policy"]
+
+    assert problem.cause == f"{about}: weave-net does not enforce {name}"
+    assert problem.remedy.startswith("Rewrite them as NetworkPolicy or ClusterNetworkPolicy")
+    assert name in event["message"]
+
+
+@pytest.mark.parametrize(("node", "kinds"), [("n1", 1), ("n2", 2)])
+async def test_policies_of_cilium_are_left_to_its_agent_on_this_node(rig, node, kinds):
+    await put_foreign(rig.api, CALICO_V1, "globalnetworkpolicies", "vault")
+    await put_foreign(rig.api, CILIUM_V2, "ciliumnetworkpolicies", "shop/db")
+    agent = {
+        "metadata": {"namespace": "kube-system", "labels": {"k8s-app": "cilium"}},
+        "spec": {"containers": [{}], "nodeName": node, "hostNetwork": True},
+        "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
+    }
+    await rig.api.put("/api/v1/namespaces/kube-system/pods/cilium-a", agent)
+
+    async with rig.service() as made:
+        await eventually(lambda: made.cluster.policies.problems)
+
+    assert len(made.cluster.policies.problems) == kinds
+
+
+async def test_policies_that_vanish_with_their_crd_are_reported_until_it_is_back(rig):
+    def causes(made):
+        return [each.cause for each in NpcService(made).problems() if each.kind == "policies-lost"]
+
+    await define_cluster_policies(rig.api, "shut")
+    async with rig.service():
+        await eventually(lambda: "GET /api/v1/nodes/n1" in rig.api.requests)
+        await delete_definition(rig.api)
+        event = await rig.event("WeavePoliciesLost")
+        await eventually(lambda: "annotations" in rig.api.objects["/api/v1/nodes/n1"]["metadata"])
+
+    async with rig.service() as restarted:
+        await eventually(lambda: "shut" in str(causes(restarted)))
+        await define_cluster_policies(rig.api, uid="second")
+        await eventually(lambda: not causes(restarted))
+
+    assert "shut" in event["message"]

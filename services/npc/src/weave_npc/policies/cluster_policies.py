@@ -13,9 +13,10 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import NamedTuple
 
-from weave_kubernetes.api import ApiClient, Object, WatchEvent, with_query
+from weave_kubernetes.api import ApiClient, Object, WatchEvent
 from weave_kubernetes.follower import Listener
 from weave_kubernetes.freshness import CheckedFollower, Lapse
+from weave_kubernetes.lost_policies import DEFINITION
 from weave_kubernetes.mirror import Mirror
 from weave_npc.cluster.policy_objects import PackedPolicy, cluster_policies
 from weave_policy.cluster_policy import API_VERSIONS, GROUP, KIND
@@ -26,11 +27,6 @@ from weave_runtime.tasks.waits import is_set_within
 
 RESOURCE = "clusternetworkpolicies"
 _NAME = f"{RESOURCE}.{GROUP}"
-# RBAC allows only this name.
-_DEFINITION = with_query(
-    "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-    {"fieldSelector": f"metadata.name={_NAME}"},
-)
 # The longest pause between two rounds. All nodes together ask at most 50 times a second.
 POLL_S, _POLL_PER_NODE_S = 1.0, 0.04
 # Without the right to read it, a CRD counts as gone if no version is served for so long.
@@ -56,6 +52,10 @@ class ClusterPolicies:
         nodes: Callable[[], int],
         rng: random.Random,
     ) -> None:
+        # Those of the policies, by name.
+        self.uids: dict[str, str] = {}
+        # Is set when a policy or the CRD changes.
+        self.has_news = asyncio.Event()
         self._api = api
         self._listener = listener
         self._nodes = nodes
@@ -88,12 +88,20 @@ class ClusterPolicies:
     def listed(self, items: list[PackedPolicy]) -> None:
         """See `Listener`."""
         self._count, self._unserved_since = len(items), None
+        self.uids = {each.about.ref.name: each.about.uid for each in items}
+        self.has_news.set()
         self._following.succeeded()
         self._listener.listed(items)
 
     def changed(self, event: WatchEvent[PackedPolicy]) -> None:
         """See `Listener`."""
         self._count = (self._count or 0) + {"ADDED": 1, "DELETED": -1}.get(event.kind, 0)
+        about = event.item.about
+        if event.kind == "DELETED":
+            self.uids.pop(about.ref.name, None)
+        else:
+            self.uids[about.ref.name] = about.uid
+        self.has_news.set()
         self._listener.changed(event)
 
     def away(self) -> None:
@@ -104,7 +112,7 @@ class ClusterPolicies:
         def take(found: dict[str, _Definition]) -> None:
             self._take(found.get(_NAME, _Definition()))
 
-        mirror = Mirror(self._api, _DEFINITION, _read_definition, take, self._rng)
+        mirror = Mirror(self._api, DEFINITION, _read_definition, take, self._rng)
         while True:
             await mirror.run(until=(HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND))
             self._take(None)
@@ -114,6 +122,7 @@ class ClusterPolicies:
         if definition != self._definition or self._follower is None:
             self._definition = definition
             self._changed.set()
+            self.has_news.set()
 
     async def _follow(self, definition: _Definition | None) -> None:
         """Returns if only a change of the definition can bring policies."""

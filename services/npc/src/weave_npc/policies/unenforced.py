@@ -1,6 +1,7 @@
-"""Finds the objects of the group policy.networking.k8s.io that npc does not enforce.
+"""Finds the policies that npc does not enforce: those of Calico and Cilium, and some of the group
+policy.networking.k8s.io.
 
-The kinds and versions of this API change. The discovery of the API server names them.
+The kinds and versions of that group change. The discovery of the API server names them.
 """
 
 from __future__ import annotations
@@ -9,25 +10,63 @@ import asyncio
 from collections.abc import AsyncIterator
 from http import HTTPStatus
 
-from weave_kubernetes.api import ApiClient, ApiRefused
+from weave_kubernetes import foreign_search
+from weave_kubernetes.api import ApiClient, ApiRefused, Object, with_query
+from weave_kubernetes.survey import condition, pods_on
 from weave_npc.cluster.objects import PolicyObject, any_objects
+from weave_npc.core.cluster.world import World
 from weave_npc.policies.policies import Policies, Problem
 from weave_policy.cluster_policy import API_VERSION, API_VERSIONS, KIND
 from weave_policy.policy import PolicyRef
 from weave_runtime.tasks.retried import Retried
 
 GROUP = "/apis/policy.networking.k8s.io"
-# A cluster without the group costs one request in this time.
+# A cluster without such groups costs two requests in this time.
 LOOK_S = 30.0
+# All nodes together look at most ten times a second.
+_LOOK_PER_NODE_S = 0.1
+# How the texts about the kinds of other networks begin.
+FOREIGN, UNLISTED = "weave-net does not enforce ", "npc cannot see whether there are any"
 
 
-async def report_unenforced(api: ApiClient, policies: Policies) -> None:
+async def report_unenforced(api: ApiClient, policies: Policies, node: str, world: World) -> None:
     """Looks until it is cancelled. After a failure the last answer stays."""
     check = Retried("look for policies that are not enforced")
     while True:
         with check.attempt():
-            policies.put_unenforced([each async for each in _problems(api)])
-        await asyncio.sleep(LOOK_S)
+            found = [each async for each in _problems(api)]
+            policies.put_unenforced(found + await _foreign(api, node))
+        await asyncio.sleep(max(LOOK_S, _LOOK_PER_NODE_S * len(world.nodes)))
+
+
+async def _foreign(api: ApiClient, node: str) -> list[Problem]:
+    """One problem for each kind, because a cluster may have thousands of such objects."""
+    kinds = await foreign_search.find(api)
+    if any(each.network == "Cilium" for each in kinds) and await _has_cilium(api, node):
+        kinds = [each for each in kinds if each.network != "Cilium"]
+    return list(map(_of_kind, kinds))
+
+
+def _of_kind(found: foreign_search.Found) -> Problem:
+    texts = [FOREIGN + found.listing] if found.names else []
+    if found.refusal:
+        texts.append(found.refusal if found.names else f"{UNLISTED}: {found.refusal}")
+    # No object has such a name. Calico's NetworkPolicy must not hide that of Kubernetes.
+    about = PolicyObject(PolicyRef(found.kind, "", f"({found.network})"))
+    return Problem(about, tuple(texts), f"{found.resource.group}/{found.resource.version}")
+
+
+async def _has_cilium(api: ApiClient, node: str) -> bool:
+    """A ready Cilium on a node of ours is taken to be chained onto our pods, and to enforce its
+    policies. One that is not chained puts its conflist before ours, which cni-shim reports."""
+
+    def is_ready(pod: Object) -> bool:
+        is_agent = (pod["metadata"].get("labels") or {}).get("k8s-app") == "cilium"
+        is_agent = is_agent and bool(pod["spec"].get("hostNetwork"))
+        return is_agent and condition(pod, "Ready").get("status") == "True"
+
+    path = with_query(pods_on(node), {"labelSelector": "k8s-app=cilium"})
+    return any((await api.list_as(path, is_ready, may_be_stale=True))[0])
 
 
 async def _problems(api: ApiClient) -> AsyncIterator[Problem]:

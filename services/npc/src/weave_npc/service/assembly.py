@@ -10,6 +10,7 @@ from socket import if_nameindex
 from typing import TYPE_CHECKING
 
 from weave_kubernetes.api import ApiClient
+from weave_kubernetes.lost_policies import LostPolicies
 from weave_model.attachment import AttachmentKey, Workload
 from weave_model.errors import NotReady
 from weave_model.footprint import FOOTPRINT
@@ -27,6 +28,7 @@ from weave_npc.kernel.lost_ends import LostEnds
 from weave_npc.kernel.table import PolicyTable
 from weave_npc.pods.driver import PodDriver
 from weave_npc.policies.futile import FutilePolicies
+from weave_npc.policies.losses import report_losses
 from weave_npc.policies.problem_events import tell_problems
 from weave_npc.policies.staged_reports import tell_staged
 from weave_npc.policies.unenforced import report_unenforced
@@ -102,6 +104,7 @@ class PolicyNode:
             rng,
         )
         self.cluster = Cluster(api, self.enforcement, self.pods, rng, config)
+        self.lost = LostPolicies(api, self.name, "npc")
         self.values = ChartValues(config, api)
         self.drops = Drops(self.enforcement, kernel.drop_log, kernel.blocked)
         self._settler = Settler(self.enforcement, self.writer, kernel.lost_ends, self.drops)
@@ -146,7 +149,8 @@ class PolicyNode:
                 tell_problems(policies, world, events, self.name, knows_all, self._rng)
             )
             tasks.create_task(self._futile.run(policies, self.pods.watches.host_pods))
-            tasks.create_task(report_unenforced(self.api, policies))
+            tasks.create_task(report_unenforced(self.api, policies, self.name, world))
+            tasks.create_task(report_losses(self.cluster.cluster_policies, self.lost))
             tasks.create_task(tell_staged(policies, self.drops, events, self.name))
 
     async def close(self) -> None:

@@ -99,9 +99,12 @@ class Cluster:
             self._kinds[path] = Kind(attrgetter("about.ref"), intake.put, intake.remove, tell)
         codecs: dict[str, Codec[Any]] = {NAMESPACES: objects.namespaces(), NODES: objects.nodes()}
         codecs[NETWORK_POLICIES] = policy_objects.network_policies()
+        self.cluster_policies = ClusterPolicies(
+            api, self._kinds[RESOURCE], lambda: len(enforcement.world.nodes), rng
+        )
         self._followers: list[CheckedFollower[Any] | ClusterPolicies] = [
             *(CheckedFollower(api, path, codecs[path], self._kinds[path], rng) for path in codecs),
-            ClusterPolicies(api, self._kinds[RESOURCE], lambda: len(enforcement.world.nodes), rng),
+            self.cluster_policies,
         ]
 
     async def follow(self) -> None:

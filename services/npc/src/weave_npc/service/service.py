@@ -59,12 +59,12 @@ class NpcService(NpcServicer):
                 f"cannot learn of deleted pods on {nodes}, neither from the API server nor from "
                 "the mesh: a new pod may have the access of a deleted one"
             )
-        status.problem_list.extend(write_problems(problems(status)))
+        status.problem_list.extend(write_problems([*self._node.lost.problems, *problems(status)]))
         return status
 
     def problems(self) -> list[Problem]:
         """Returns its entries of the node's list, without a question to another service."""
-        return list(problems(self._status()))
+        return [*self._node.lost.problems, *problems(self._status())]
 
     def _status(self) -> pb.GetStatusResponse:
         node = self._node
