@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -12,6 +13,12 @@ from weave_installer.ranges import clashes, old_pods
 from weave_installer.ranges.objections import ENOUGH_NODES, Objections
 from weave_kubernetes.survey import prefixes
 from weave_kubernetes.testing.fixtures import server
+from weave_kubernetes.testing.foreign import (
+    CALICO_V1,
+    define_cluster_policies,
+    delete_definition,
+    put_foreign,
+)
 from weave_runtime.filesystem import conflists
 from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
 from weave_runtime.problems import problem_file
@@ -22,6 +29,7 @@ __all__ = ["server"]
 
 READY, SERVED = {"type": "Ready", "status": "True"}, {"reason": "WeaveIsUp"}
 FLANNEL = Conflist("10-flannel.conflist", "cbr0", "flannel", Rank.BEFORE_OURS)
+CALICO = Conflist("10-calico.conflist", "k8s-pod-network", "calico", Rank.BEFORE_OURS)
 LATER = Conflists(others=(Conflist("50-x.conflist", "x", "bridge", Rank.AFTER_OURS),))
 RANGES = prefixes("10.42.0.0/16,fd42::/56")
 CONFIGMAP = "/api/v1/namespaces/kube-system/configmaps/weave-net"
@@ -80,12 +88,66 @@ def test_steps_for_kind_restart_its_containers():
     assert "$(kind get nodes --name try); do docker exec $node rm -f" in found.remedy
 
 
+def test_steps_for_calico_offer_the_move_and_take_one_node_at_a_time():
+    found = find(Sight(node(), Conflists(others=(CALICO,)), [agent("calico-node")]))
+
+    assert found.remedy.startswith("Run `kubectl weave migration check`")
+    assert (
+        "node by node, remove /etc/cni/net.d/10-calico.conflist and reboot at once" in found.remedy
+    )
+
+
 def gate_of(server, tmp_path, found):
     (tmp_path / "gossip").mkdir()
     conflists.write(tmp_path, found)
     socket = tmp_path / "gossip/api.sock"
     config = Config(kube_node="n1", run_dir=tmp_path, socket_path=socket, http_addr="")
     return Preflight(server.client(), config)
+
+
+@asynccontextmanager
+async def waiting_beside_calico(server, tmp_path):
+    """Gives a function that reads the problems."""
+    await server.put("/api/v1/nodes/n1", node(READY))
+    gate = gate_of(server, tmp_path, Conflists(others=(CALICO,)))
+    waiting = asyncio.create_task(gate.await_free_node())
+    await eventually(lambda: problem_file.read(tmp_path / "gossip"))
+    yield lambda: problem_file.read(tmp_path / "gossip")
+    await cancel_until_done(waiting)
+
+
+async def test_waiting_agent_names_foreign_policies_before_the_first_step(server, tmp_path):
+    await put_foreign(server, CALICO_V1, "globalnetworkpolicies", "vault")
+
+    async with waiting_beside_calico(server, tmp_path) as problems:
+        (found,) = problems()
+
+    assert found.remedy.startswith(
+        "First rewrite these policies as NetworkPolicy or ClusterNetworkPolicy, because weave-net "
+        "does not enforce them: Calico's GlobalNetworkPolicy vault. "
+    )
+
+
+async def test_waiting_agent_says_which_policies_it_may_not_list(server, tmp_path):
+    await put_foreign(server, CALICO_V1, "globalnetworkpolicies", "vault")
+    server.forbidden |= {"globalnetworkpolicies", "policy.networking.k8s.io"}
+
+    async with waiting_beside_calico(server, tmp_path) as problems:
+        (found,) = problems()
+
+    assert found.cause.startswith("Calico serves this node")
+    assert "cannot list them: Calico's GlobalNetworkPolicy" in found.remedy
+
+
+async def test_waiting_agent_reports_policies_that_vanish_with_their_crd(server, tmp_path):
+    await define_cluster_policies(server, "shut")
+
+    async with waiting_beside_calico(server, tmp_path) as problems:
+        await delete_definition(server)
+        await eventually(lambda: len(problems()) == 2)
+
+        assert [each.kind for each in problems()] == ["other-network", "policies-lost"]
+    assert "shut" in str(server.objects["/api/v1/nodes/n1"]["metadata"]["annotations"])
 
 
 @pytest.mark.parametrize("is_away", [False, True])

@@ -7,6 +7,7 @@ import asyncio
 from weave_installer.obstacles import wait_out
 from weave_installer.options import InstallOptions
 from weave_installer.preflight import other_network
+from weave_installer.preflight.policy_watch import PolicyWatch
 from weave_installer.ranges import clashes, host_network
 from weave_kubernetes.answers import AnswerTooLong
 from weave_kubernetes.api import ApiAway, ApiClient, ApiRefused, Object, with_query
@@ -38,14 +39,15 @@ class Preflight:
     def __init__(self, api: ApiClient, config: InstallOptions) -> None:
         self._api = api
         self._config = config
+        self._policies = PolicyWatch(api, config.kube_node)
         # weave-net does not serve this node yet.
         self.is_new = not preflight.has_passed(config.run_dir)
 
     async def await_free_node(self) -> None:
         """Returns when no other network serves this node, or a migration allows one."""
         if self.is_new:
-            is_migrating = bool(self._config.migration_from)
-            await wait_out(self._config, self._old_network if is_migrating else self._other_network)
+            find = self._old_network if self._config.migration_from else self._other_network
+            await wait_out(self._config, find, lambda: self._policies.lost.problems)
 
     async def await_fit(self, ranges: tuple[Prefix, ...], services: tuple[Prefix, ...]) -> None:
         """Returns when the ranges hide nothing that the host needs. Raises OSError."""
@@ -87,9 +89,11 @@ class Preflight:
         was_migrating = ANNOTATION in (node["metadata"].get("annotations") or ())
         self.is_new = not (was_served or was_migrating)
         try:
-            return other_network.find(await self._see(node, found)) if self.is_new else None
+            other = other_network.find(await self._see(node, found)) if self.is_new else None
         except (ApiAway, ApiRefused) as error:
             return _no_answer(error)
+        await self._policies.look(is_waiting=other is not None)
+        return other and other_network.with_policies(other, self._policies.foreign)
 
     async def _see(self, node: Object, found: conflists.Conflists) -> other_network.Sight:
         api = self._api

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from weave_kubernetes.answers import Object
+from weave_kubernetes.foreign_search import REWRITE, Found
 from weave_kubernetes.old_networks import k3s, weave_net
 from weave_kubernetes.survey import condition, has_running_sandbox
 from weave_model.problem import Problem, Severity
@@ -92,6 +93,18 @@ def find(sight: Sight) -> Problem | None:
     )
 
 
+def with_policies(problem: Problem, foreign: Sequence[Found]) -> Problem:
+    """Puts the policies that would stop working before the steps of the remedy."""
+    first = []
+    if named := "; ".join(str(each) for each in foreign if each.names):
+        reason = "because weave-net does not enforce them"
+        first.append(f"First rewrite these policies {REWRITE}, {reason}: {named}")
+    if unknown := "; ".join(str(each) for each in foreign if not each.names):
+        reason = "because weave-net does not enforce them and cannot list them"
+        first.append(f"Look for policies of these kinds, {reason}: {unknown}")
+    return replace(problem, remedy=". ".join([*first, problem.remedy]))
+
+
 def _weave_net(sight: Sight) -> Problem | None:
     agents = [
         pod
@@ -134,11 +147,12 @@ def _steps(conflist: Conflist, sight: Sight) -> str:
             f"do {engine} exec $node rm -f {path}; {engine} restart $node; done`"
         )
     else:
-        steps.append(f"on each node remove {path} and reboot")
+        # Without a conflist a Node is NotReady, and loses its pods after five minutes.
+        steps.append(f"node by node, remove {path} and reboot at once")
     text = f"To replace it with an outage, {', and then '.join(steps)}"
     if not agents:
         return f"{text}. If it is only a leftover, remove the file, or set cni.exclusive=true"
-    return f"{_LIVE_MOVE}. {text}" if _name(conflist) == "flannel" else text
+    return f"{_LIVE_MOVE}. {text}" if _name(conflist) in ("flannel", "Calico") else text
 
 
 def _daemon_sets(pods: Sequence[Object]) -> list[tuple[str, str]]:
