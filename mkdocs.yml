@@ -15,6 +15,7 @@ nav:
       - The chart: chart.md
       - plain-host.md
       - migration.md
+      - calico.md
       - k3s.md
       - from-weave-net.md
       - upgrade.md

@@ -7,7 +7,7 @@ name: weave-net
 port: 6783
 
 migration:
-  # Pod CIDR of a running Weave Net or flannel, or two with a comma. The agents then run beside it. Empty it to finish. See docs/migration.md.
+  # Pod CIDR of a running Calico, Canal, flannel or Weave Net, or two with a comma. The agents then run beside it. Empty it to finish. See docs/migration.md.
   from: ""
   # The old network is the flannel inside k3s. The agents then mount its CNI folders until the finish. See docs/k3s.md.
   k3s: false

@@ -1,1 +1,1 @@
-"""`weave migration`: plans and follows the move of a cluster from Weave Net or flannel."""
+"""`weave migration`: plans and follows the move of a cluster from another network."""

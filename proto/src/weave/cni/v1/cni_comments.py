@@ -24,7 +24,7 @@ COMMENTS = {
     (5, 0, 2, 4): ' Ends the migration of a switched node.\n',
     (4, 7): ' The state after the step.\n',
     (4, 7, 2, 0): ' From a start with --migration-from until MIGRATION_STEP_END.\n',
-    (4, 7, 2, 2): ' The host has a CNI configuration of Weave Net or flannel.\n',
+    (4, 7, 2, 2): ' The host has a CNI configuration of an old network.\n',
     (4, 7, 2, 3): ' An ADD would succeed.\n',
     (4, 7, 2, 4): ' Why the step was not taken. Empty: it was.\n',
     (4, 7, 2, 5): ' In a move from k3s: k3s on this node was started with its flannel.\n',

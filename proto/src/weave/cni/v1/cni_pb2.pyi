@@ -283,7 +283,7 @@ class MigrateResponse(_message.Message):
     """From a start with --migration-from until MIGRATION_STEP_END."""
     switched: _builtins.bool
     has_old_network: _builtins.bool
-    """The host has a CNI configuration of Weave Net or flannel."""
+    """The host has a CNI configuration of an old network."""
     ready: _builtins.bool
     """An ADD would succeed."""
     refusal: _builtins.str
