@@ -11,7 +11,7 @@ from cli.tests.old_cluster import policy as network_policy
 from weave_cli.__main__ import main
 from weave_cli.sources.kubectl import Kubectl
 
-APART = {"FELIX_IPTABLESMARKMASK": "0xf1400", "FELIX_NFTABLESMARKMASK": "0xf1400"}
+APART = {"FELIX_IPTABLESMARKMASK": "0xf1500", "FELIX_NFTABLESMARKMASK": "0xf1500"}
 PINNED = APART | {"IP_AUTODETECTION_METHOD": "kubernetes-internal-ip"}
 IPIP = {"ipipMode": "Always", "vxlanMode": "Never"}
 
@@ -103,6 +103,8 @@ def test_check_takes_canal_for_one_network_that_enforces_policies(migration):
     assert "begin to block" not in prose(text)
 
 
+FROM_MAP = {"configMapKeyRef": {"name": "c", "key": "k"}}
+SAYS_FALSE = {"configmaps": [item("c", data={"k": "false"})]}
 OF_BOTH = [
     (configured(bpfEnabled=True), "eBPF mode"),
     (configured("node.a", wireguardEnabled=True), "WireGuard"),
@@ -127,6 +129,7 @@ OF_BOTH = [
         *((canal(**APART) | objects, words) for objects, words in OF_BOTH),
         (calico(**PINNED, FELIX_BPFENABLED="true"), "eBPF mode"),
         (calico(**PINNED, FELIX_DEFAULTENDPOINTTOHOSTACTION="Drop"), "from their own node"),
+        (calico(**PINNED, FELIX_BPFENABLED=FROM_MAP) | SAYS_FALSE, "cannot read FELIX_BPFENABLED"),
         (calico(**PINNED, USE_POD_CIDR="true"), "host-local"),
         (calico(**PINNED, CALICO_NETWORKING_BACKEND="none"), "only enforces policies"),
         ({"ippools": []}, "only enforces policies"),
@@ -172,12 +175,22 @@ def test_check_knows_which_release_enforces_cluster_policies(migration, version,
         (canal(), APART),
         (
             calico() | on_address("100.64.0.1/24"),
-            APART | {"IP_AUTODETECTION_METHOD": "cidr=100.64.0.0/24"},
+            APART | {"IP_AUTODETECTION_METHOD": "skip-interface=^weave,^vxlan6?-[0-9]"},
         ),
         (calico(IP_AUTODETECTION_METHOD="interface=eth.*"), APART),
+        (calico(IP_AUTODETECTION_METHOD="skip-interface=eth1,^weave,^vxlan6?-[0-9]"), APART),
+        (
+            calico(**APART, IP_AUTODETECTION_METHOD="skip-interface=eth1")
+            | on_address("100.64.0.1/32"),
+            {"IP_AUTODETECTION_METHOD": "skip-interface=eth1,^weave,^vxlan6?-[0-9]"},
+        ),
+        (
+            calico(**APART, IP_AUTODETECTION_METHOD="cidr=0.0.0.0/1") | on_address("100.64.0.1/24"),
+            {"IP_AUTODETECTION_METHOD": "cidr=100.64.0.0/24"},
+        ),
         (
             calico(**PINNED | {"FELIX_NFTABLESMARKMASK": "0xff0f0000"}),
-            {"FELIX_NFTABLESMARKMASK": "0xf1400"},
+            {"FELIX_NFTABLESMARKMASK": "0xf1500"},
         ),
     ],
 )
@@ -190,7 +203,15 @@ def test_check_gives_the_command_that_pins_a_manifest(migration, objects, variab
 
 
 @pytest.mark.parametrize(
-    "method", ["first-found", "skip-interface=eth1", "interface=eth0,.*", "cidr=10.0.0.0/8", {}]
+    "method",
+    [
+        "first-found",
+        "skip-interface=^weave",
+        "interface=vxlan.*",
+        "interface=eth0,.*",
+        "cidr=10.0.0.0/8",
+        {},
+    ],
 )
 def test_check_pins_each_method_that_could_take_our_address(migration, method):
     _, text = migration("check", **calico(**APART, IP_AUTODETECTION_METHOD=method))
@@ -205,7 +226,7 @@ def test_check_gives_the_commands_that_pin_the_operator(migration):
 
     (_, detection), *masks = [(each[3], json.loads(each[-1])) for each in patches]
     assert detection[0]["value"] == {"kubernetes": "NodeInternalIP"}
-    wanted = {"spec": {"iptablesMarkMask": 0xF1400, "nftablesMarkMask": 0xF1400}}
+    wanted = {"spec": {"iptablesMarkMask": 0xF1500, "nftablesMarkMask": 0xF1500}}
     assert masks == [("default", wanted), ("node.a", wanted)]
     done = calico("calico-system", IP_AUTODETECTION_METHOD="kubernetes-internal-ip")
     assert migration("check", **done, **configured(**wanted["spec"]))[0] == 0
@@ -222,3 +243,11 @@ def test_status_does_not_send_the_user_to_delete_the_whole_manifest(migration):
     _, text = migration("status", daemonsets=both, nodes=nodes)
 
     assert "keeps the CRD of ClusterNetworkPolicy" in text
+
+
+def test_check_does_not_call_a_calico_unused_that_enforces_the_policies_of_flannel(migration):
+    both = [*calico()["daemonsets"], *flannel({})["daemonsets"]]
+
+    status, text = migration("check", daemonsets=both)
+
+    assert (status, "unused" in text, "replace it with an outage" in text) == (2, False, True)

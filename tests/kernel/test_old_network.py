@@ -150,12 +150,15 @@ def test_removal_leaves_only_what_is_not_of_calico(host, tmp_path, mode):
         ("calico", "", True),
         ("calico", "198.51.100.1/32", False),
         ("flannel", "", False),
+        ("calico with VXLAN", "", False),
     ],
 )
 def test_tunl0_goes_down_only_if_it_is_that_of_calico(host, tmp_path, kind, address, is_closed):
     """A bridge stands in for it, because many kernels lack IPIP."""
-    old = OldHost(host, kind, tmp_path)
+    old = OldHost(host, kind.split()[0], tmp_path)
     old.install()
+    if kind == "calico":
+        old.sh("ip link delete vxlan.calico")
     old.sh("ip link show tunl0 || ip link add tunl0 type bridge; ip link set tunl0 up")
     if address:
         old.sh(f"ip address add {address} dev tunl0")

@@ -8,6 +8,7 @@ import pytest
 from weave_gossip.config import Config
 from weave_installer.preflight.gate import Preflight
 from weave_kubernetes.survey import prefixes
+from weave_kubernetes.testing import foreign
 from weave_kubernetes.testing.fixtures import server
 from weave_runtime.filesystem import conflists
 from weave_runtime.filesystem.conflists import Conflist, Conflists, Rank
@@ -18,11 +19,13 @@ from weave_runtime.testing.waiting import eventually
 __all__ = ["server"]
 
 NODE, AGENT = "/api/v1/nodes/n1", "/api/v1/namespaces/kube-system/pods/agent"
+OWN = "/api/v1/namespaces/kube-system/pods/weave-net"
+SWITCHED = {"/api/v1/nodes/n2": {"metadata": {"labels": {"weave-net.io/switched": "true"}}}}
 CALICO = "/apis/crd.projectcalico.org/v1"
 PINNED = {
     "IP_AUTODETECTION_METHOD": "kubernetes-internal-ip",
-    "FELIX_IPTABLESMARKMASK": "0xf1400",
-    "FELIX_NFTABLESMARKMASK": "0xf1400",
+    "FELIX_IPTABLESMARKMASK": "0xf1500",
+    "FELIX_NFTABLESMARKMASK": "0xf1500",
 }
 K3S = {"k3s.io/node-args": json.dumps(["server"])}
 
@@ -87,7 +90,7 @@ async def obstacle(server, tmp_path, plugin, objects):
     (problem,) = problem_file.read(tmp_path / "gossip")
     await cancel_until_done(waiting)
     assert "weave-net has changed nothing here" in problem.cause
-    return problem.cause
+    return str(problem)
 
 
 @pytest.mark.parametrize(
@@ -97,7 +100,9 @@ async def obstacle(server, tmp_path, plugin, objects):
         ("multus", calico(**PINNED), "works only beside"),
         ("aws-cni", calico(**PINNED), "the VPC CNI of AWS serves this node"),
         ("calico", {}, "works only beside"),
-        ("", {}, "outside of cni.confDir"),
+        ("", {OWN: {"metadata": {"labels": {"name": "weave-net"}}}}, "outside of cni.confDir"),
+        ("", {AGENT: agent("cilium"), NODE: node("False")}, "kube-system/cilium"),
+        ("calico", calico() | SWITCHED, "Calico would take an address of weave-net"),
         ("calico", calico(), "Calico would take an address of weave-net"),
         ("calico", calico(**PINNED | {"FELIX_IPTABLESMARKMASK": ""}), "clear the packet marks"),
         ("calico", calico(**PINNED, FELIX_BPFENABLED="true"), "eBPF"),
@@ -123,8 +128,16 @@ async def test_agent_waits_and_says_why(server, tmp_path, plugin, objects, words
         ("weave-net", {AGENT: agent(image="weaveworks/weave-kube:2.8.1")}),
         ("", {NODE: node(**K3S)}),
         ("", {NODE: node("False")}),
+        # Its old pods must reach the pods that have moved.
+        ("calico", calico(**PINNED) | SWITCHED | {f"{CALICO}/hostendpoints": listed("v")}),
         ("calico", calico() | {NODE: node(**{"weave-net.io/migration": "beside"})}),
     ],
 )
 async def test_agent_begins(server, tmp_path, plugin, objects):
     assert await obstacle(server, tmp_path, plugin, objects) == ""
+
+
+async def test_waiting_agent_names_the_policies_of_the_other_network(server, tmp_path):
+    await foreign.put_foreign(server, foreign.CILIUM_V2, "ciliumnetworkpolicies", "shop/db")
+
+    assert "shop/db" in await obstacle(server, tmp_path, "cilium-cni", {})

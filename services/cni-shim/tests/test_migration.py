@@ -9,6 +9,7 @@ from weave_cni_shim.core.frame import Answer, encode_answer
 from weave_cni_shim.host.migration import SwitchedConflist
 from weave_cni_shim.testing.fixtures import host
 from weave_cni_shim.testing.scripted_daemon import Daemon, run, says
+from weave_kubernetes.old_networks import ALL
 from weave_model.errors import Conflict
 
 __all__ = ["host"]
@@ -90,6 +91,19 @@ def test_switch_is_refused_if_pods_would_lose_something(folder, name, text, reas
         started(folder).switch()
 
     assert OURS not in names(folder)
+
+
+@pytest.mark.parametrize("plugin", {each.plugin: None for each in ALL if each.name != "Weave Net"})
+def test_plugin_of_the_old_network_is_no_entry_that_follows_a_switch(folder, plugin):
+    (folder / OLD).write_text(listing(plugin, "portmap", "mesh"))
+    conflist = started(folder)
+
+    conflist.switch()
+    ours = json.loads((folder / OURS).read_text())
+    conflist.switch_back()
+
+    assert [each["type"] for each in ours["plugins"]] == ["weave-net", "portmap", "mesh"]
+    assert (folder / OLD).read_text() == listing(plugin, "portmap", "mesh")
 
 
 def test_node_switches_from_calico_and_keeps_no_file_of_it(folder, tmp_path):

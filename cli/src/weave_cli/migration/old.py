@@ -7,7 +7,7 @@ from weave_cli.migration.objects import Cluster
 from weave_kubernetes import old_networks
 from weave_kubernetes.answers import Object
 from weave_kubernetes.objects import names
-from weave_kubernetes.old_networks import k3s
+from weave_kubernetes.old_networks import calico, felix, k3s
 from weave_kubernetes.old_networks.form import OldNetwork
 
 
@@ -29,6 +29,8 @@ def find(cluster: Cluster) -> tuple[OldNetwork, Object]:
         case [network]:
             # Older manifests of flannel have one for each architecture.
             return network, max(found, key=_size)
+        case several if calico.NETWORK in several:
+            raise Unusable(f"Calico runs beside another network: {names(found)}. {felix.UNTESTED}")
         case _:
             raise Unusable(f"there are two old networks: {names(found)}. Delete the unused one")
 

@@ -70,9 +70,10 @@ class Preflight:
             return None
         try:
             seen = await self._see(node, found)
-            return await migration.find_obstacle(self._api, seen, self._config.ipalloc_range)
+            other = await migration.find_obstacle(self._api, seen, self._config.ipalloc_range)
         except (ApiAway, ApiRefused) as error:
             return _no_answer(error)
+        return await self._with_policies(other)
 
     async def _other_network(self) -> Problem | None:
         if (found := conflists.read(self._config.run_dir)) is None:
@@ -92,6 +93,9 @@ class Preflight:
             other = other_network.find(await self._see(node, found)) if self.is_new else None
         except (ApiAway, ApiRefused) as error:
             return _no_answer(error)
+        return await self._with_policies(other)
+
+    async def _with_policies(self, other: Problem | None) -> Problem | None:
         await self._policies.look(is_waiting=other is not None)
         return other and other_network.with_policies(other, self._policies.foreign)
 

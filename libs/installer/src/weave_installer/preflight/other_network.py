@@ -133,11 +133,11 @@ def _serves(conflist: Conflist, sight: Sight) -> bool:
         return conflist.rank is Rank.BEFORE_OURS
     if _name(conflist) == _WEAVE_NET:
         return False
-    return any(map(has_running_sandbox, sight.pods)) or bool(_daemon_sets(sight.pods))
+    return any(map(has_running_sandbox, sight.pods)) or bool(daemon_sets(sight.pods))
 
 
 def _steps(conflist: Conflist, sight: Sight) -> str:
-    path, agents = f"{_CONF_DIR}/{conflist.file}", _daemon_sets(sight.pods)
+    path, agents = f"{_CONF_DIR}/{conflist.file}", daemon_sets(sight.pods)
     steps = [f"run `kubectl -n {place} delete daemonset {name}`" for place, name in agents]
     provider = (sight.node.get("spec") or {}).get("providerID", "")
     if kind := re.fullmatch(r"kind://(docker|podman)/([\w.-]+)/.*", provider):
@@ -155,7 +155,7 @@ def _steps(conflist: Conflist, sight: Sight) -> str:
     return f"{_LIVE_MOVE}. {text}" if _name(conflist) in ("flannel", "Calico") else text
 
 
-def _daemon_sets(pods: Sequence[Object]) -> list[tuple[str, str]]:
+def daemon_sets(pods: Sequence[Object]) -> list[tuple[str, str]]:
     """Namespace and name of the DaemonSets that look like the agents of another network."""
     return sorted(
         (pod["metadata"]["namespace"], owner["name"])

@@ -21,17 +21,17 @@ from weave_kubernetes.old_networks.form import (
     OldNetwork,
     Settings,
     Sight,
-    no_lookup,
 )
 from weave_kubernetes.old_networks.references import is_true
-from weave_model.footprint import FOOTPRINT
-from weave_model.prefix import Prefix, overlap
+from weave_model.prefix import overlap
 lazy from weave_kubernetes.survey import prefixes
 
 _POOLS, _PEERS = f"ippools.{felix.GROUP}", f"bgppeers.{felix.GROUP}"
 _ADDRESS = "projectcalico.org/IPv4Address"
 _METHOD = "IP_AUTODETECTION_METHOD"
-_INTERNAL = "kubernetes-internal-ip"
+_FIRST, _SKIP, _INTERNAL = "first-found", "skip-interface", "kubernetes-internal-ip"
+# Patterns for our devices that have the overlay address, and some of their names.
+_OUR_DEVICES, _OUR_NAMES = "^weave,^vxlan6?-[0-9]", ("weave", "weave-wg", "vxlan-6784")
 # The modes of a pool for VXLAN and for IPIP.
 _TESTED = (("Always", "Never"), ("CrossSubnet", "Never"), ("Never", "Always"))
 # So much more room than IPIP does VXLAN need.
@@ -111,27 +111,39 @@ def _addresses(sight: Sight) -> list[str]:
     return annotated(sight.nodes, _ADDRESS)
 
 
-def _is_pinned(sight: Sight) -> bool:
-    # An agent may read no ConfigMap, and the command must agree with it.
-    given = felix.variables(replace(sight, lookup=no_lookup)).variables
+def _method(sight: Sight) -> tuple[str, str]:
+    """How Calico detects its address, and the argument of that."""
+    given = felix.variables(felix.as_agent(sight)).variables
     method, _, argument = given.get(_METHOD, "").partition("=")
+    return method or _FIRST, argument
+
+
+def _is_pinned(sight: Sight) -> bool:
+    method, argument = _method(sight)
     if method == "cidr":
         return not overlap(prefixes(argument), sight.new_ranges)
-    if method == "interface":
-        try:
-            return not any(
-                re.search(each.strip(), FOOTPRINT.bridge) for each in argument.split(",")
-            )
-        except re.PatternError:
-            return False
-    return method in (_INTERNAL, "can-reach")
+    if method not in ("interface", _SKIP):
+        return method in (_INTERNAL, "can-reach")
+    try:
+        pattern = re.compile("|".join(map(str.strip, argument.split(","))))
+    except re.PatternError:
+        return False
+    return all(bool(pattern.search(name)) == (method == _SKIP) for name in _OUR_NAMES)
 
 
 def _pin_address(sight: Sight) -> Iterator[Finding]:
     """Each node keeps the address that it has now."""
-    networks: tuple[Prefix, ...] = prefixes(_addresses(sight)) if _read(sight).own_underlay else ()
-    method = f"cidr={joined(networks)}" if networks else _INTERNAL
-    value = {"cidrs": list(map(str, networks))} if networks else {"kubernetes": "NodeInternalIP"}
+    method, argument = _method(sight)
+    value: dict[str, object]
+    if not _read(sight).own_underlay:
+        method, value = _INTERNAL, {"kubernetes": "NodeInternalIP"}
+    elif method in (_FIRST, _SKIP):
+        # Unlike a list of today's networks, this also fits the nodes that join later.
+        skipped = ",".join(filter(None, [argument, _OUR_DEVICES]))
+        method, value = f"{_SKIP}={skipped}", {"skipInterface": skipped}
+    else:
+        networks = prefixes(_addresses(sight))
+        method, value = f"cidr={joined(networks)}", {"cidrs": list(map(str, networks))}
     path = "/spec/calicoNetwork/nodeAddressAutodetectionV4"
     patch = json.dumps([{"op": "add", "path": path, "value": value}], separators=(",", ":"))
     return felix.pins(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -51,10 +52,13 @@ RESOURCES = (_CONFIGURATIONS, _VERSION, _HOST_ENDPOINTS, *_POLICIES, *_ADMIN_POL
 _CONTAINER = "calico-node"
 _OPERATOR_NAMESPACE = "calico-system"
 OUR_MARKS, _DEFAULT_MASK = 0xFFF00000, 0xFFFF0000
-# Felix needs five bits, and a sixth for some logs. These two low ones are free of kube-proxy's,
-# portmap's and wg-quick's.
-MASK = 0xF1400
+# Felix needs six bits, and a seventh for some logs. kube-proxy, portmap and wg-quick use none of
+# the three low ones.
+MASK = 0xF1500
 _FIRST_WITH_NFTABLES, _FIRST_WITH_CLUSTER_POLICIES = (3, 29), (3, 32)
+_DECISIVE = re.compile(
+    "(?i)FELIX_(bpfEnabled|wireguardEnabled.*|interfacePrefix|vxlanPort|defaultEndpointToHostAction)"
+)
 _FIXED = re.compile(r"cni\.projectcalico\.org/(ipAddrs|ipAddrsNoIpam|floatingIPs|hwAddr)$")
 _EXTRAS = re.compile(r"cni\.projectcalico\.org/allowedSourcePrefixes|qos\.projectcalico\.org/")
 
@@ -72,11 +76,16 @@ def variables(sight: Sight) -> Started:
     return started(container(sight.agent), sight.lookup)
 
 
+def as_agent(sight: Sight) -> Sight:
+    """An agent may read no ConfigMap, and the command must agree with it on the pins."""
+    return replace(sight, lookup=no_lookup)
+
+
 def values(sight: Sight, name: str, default: str = "") -> list[str]:
-    """Returns each value that a setting has on some node. One that cannot be read is `?`."""
+    """Returns each value that a setting has on some node. Empty: it cannot be read."""
     given, variable = variables(sight), f"FELIX_{name.upper()}"
     if variable in map(str.upper, given.unread):
-        return ["?"]
+        return []
     if found := [v for each, v in given.variables.items() if each.upper() == variable and v]:
         return found[-1:]
     return list(({"default": default} | _configured(sight, name)).values())
@@ -100,6 +109,8 @@ def why_unreadable(sight: Sight) -> str:
 
 def obstacles(sight: Sight) -> Iterator[str]:
     """Names all that a move cannot carry over, each with its remedy."""
+    if hidden := sorted(filter(_DECISIVE.fullmatch, variables(as_agent(sight)).unread)):
+        yield f"An agent cannot read {', '.join(hidden)} of Calico. Set the value in its DaemonSet."
     yield from _other_data_paths(sight)
     if found := sight.objects[_HOST_ENDPOINTS]:
         yield (
@@ -142,7 +153,7 @@ def pins(
     if any(_other_data_paths(sight)):
         # Each of them needs more bits, and Felix would not start.
         return
-    masks = [name for name in _mask_names(sight) if not all(map(_is_apart, _masks(sight, name)))]
+    masks = [name for name in _mask_names(sight) if not _is_apart(sight, name)]
     if masks:
         harms = [
             *harms,
@@ -155,7 +166,7 @@ def pins(
         commands = (*filter(None, [patch]), *_mask_patches(sight, masks))
     else:
         wanted = {**others, **{f"FELIX_{name.upper()}": f"{MASK:#x}" for name in masks}}
-        words = " ".join(f"{name}={value}" for name, value in wanted.items())
+        words = " ".join(shlex.quote(f"{name}={value}") for name, value in wanted.items())
         commands = (f"{_of_daemonset(metadata, 'set env')} -c {_CONTAINER} {words}",)
     text = f"{'. '.join(harms)}. To prevent that, run these commands before the install."
     yield Finding(Level.STOP, text, (*commands, _of_daemonset(metadata, "rollout status")))
@@ -182,7 +193,7 @@ def _other_data_paths(sight: Sight) -> Iterator[str]:
             "kube-proxy uses IPVS, for which Felix needs the packet marks of weave-net. "
             f"Give kube-proxy the mode iptables or nftables, {REPLACE}."
         )
-    if set(values(sight, "interfacePrefix", "cali")) != {"cali"}:
+    if set(values(sight, "interfacePrefix", "cali")) - {"cali"}:
         yield f"Felix has an interfacePrefix other than cali. Remove that setting, {REPLACE}."
 
 
@@ -198,14 +209,10 @@ def _mask_names(sight: Sight) -> list[str]:
     return ["iptablesMarkMask", *newer]
 
 
-def _masks(sight: Sight, name: str) -> list[str]:
-    # An agent may read no ConfigMap, and the command must agree with it.
-    return values(replace(sight, lookup=no_lookup), name, str(_DEFAULT_MASK))
-
-
-def _is_apart(mask: str) -> bool:
+def _is_apart(sight: Sight, name: str) -> bool:
+    masks = values(as_agent(sight), name, str(_DEFAULT_MASK))
     try:
-        return not int(mask, 0) & OUR_MARKS
+        return bool(masks) and not any(int(each, 0) & OUR_MARKS for each in masks)
     except ValueError:
         return False
 

@@ -14,7 +14,7 @@ Body = Mapping[str, Any]
 # The plugin that creates the interface: ours, or that of an old network.
 _MAIN = "main"
 _ROLES = {
-    **dict.fromkeys((FOOTPRINT.executable, "weave-net", "flannel"), _MAIN),
+    **dict.fromkeys((FOOTPRINT.executable, "weave-net", "flannel", "calico"), _MAIN),
     **{f"weave-{name}": name for name in CHAINABLE},
 }
 # We write these keys at times, so they are never those of another program.

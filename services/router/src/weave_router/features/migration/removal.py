@@ -33,9 +33,10 @@ _PAUSES_S = (0, 0.1, 0.5)
 def remove(ranges: Collection[Prefix], peers: Collection[Prefix]) -> tuple[list[str], list[str]]:
     """Returns what was removed, and what is left. Raises Conflict and OSError."""
     with NetlinkSocket() as kernel, TransactionSocket() as firewall:
-        # Calico takes the address from its tunnel when its pool is deleted, but leaves it up.
-        with_rules = (each.remains for each in ALL if _has_rules(firewall, each.remains))
-        found = devices.unused(kernel, ranges, Remains.of_all(with_rules).kernel_devices)
+        if not (found := devices.unused(kernel, ranges)):
+            # Calico takes the address from tunl0 when its pool is deleted, but leaves it up.
+            with_rules = (each.remains for each in ALL if _has_rules(firewall, each.remains))
+            found = devices.unused(kernel, ranges, Remains.of_all(with_rules).kernel_devices)
         # To read a table of iptables-legacy creates it. So only devices without rules in nftables
         # are a reason to look, and they stay as that reason.
         is_legacy = found and not old_rules.chains(firewall, REMAINS)
