@@ -40,7 +40,7 @@
 #define KUBERNETES "/run/weave/cni/kubernetes"
 /* During a migration: a line with the name of the old network's plugin, then its configuration (migration.py). */
 #define OLD_PLUGIN "/var/lib/weave/cni/old-plugin-1"
-/* An empty file for each container whose DEL that plugin has failed. */
+/* A file for each container whose DEL that plugin has failed. It has CNI_ARGS, without which Calico's plugin fails again. */
 #define OLD_DELS "/run/weave/cni/old-dels"
 #define OLD_TIMEOUT_S 10
 
@@ -213,8 +213,9 @@ static int mount_sandbox(const char *netns, const char *path) {
     return fd < 0 || close(fd) || mount(netns, path, NULL, MS_BIND, NULL);
 }
 
-/* Returns 0 if the DEL has succeeded. `fd` is OLD_PLUGIN. `former` is the container of an earlier call, or NULL. */
-static int run_old_plugin(int fd, const char *name, const char *folders, const char *former) {
+/* Returns 0 if the DEL has succeeded. `fd` is OLD_PLUGIN. `former` is the container of an earlier call, or NULL.
+ * Its file is in the folder `waiting`. */
+static int run_old_plugin(int fd, const char *name, const char *folders, const char *former, int waiting) {
     int status = -1;
     pid_t child = fork();
     if (!child) {
@@ -222,7 +223,11 @@ static int run_old_plugin(int fd, const char *name, const char *folders, const c
         int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
         if (lseek(fd, (off_t)strlen(name) + 1, SEEK_SET) < 0 || dup2(fd, 0) < 0 || dup2(null, 1) < 0 || dup2(null, 2) < 0) _exit(1);
         setenv("WEAVE_PASSED_ON", "1", 1);
-        if (former && (setenv("CNI_CONTAINERID", former, 1) || unsetenv("CNI_NETNS") || unsetenv("CNI_ARGS"))) _exit(1);
+        if (former) {
+            char args[4096] = "";
+            if (read(openat(waiting, former, O_RDONLY | O_CLOEXEC), args, sizeof args - 1) < 0) _exit(1);
+            if (setenv("CNI_CONTAINERID", former, 1) || unsetenv("CNI_NETNS") || setenv("CNI_ARGS", args, 1)) _exit(1);
+        }
         for (char *rest = strdup(folders), *folder; (folder = strsep(&rest, ":"));)
             if (snprintf(path, sizeof path, "%s/%s", folder, name) < (int)sizeof path) execl(path, path, (char *)NULL);
         _exit(1);
@@ -241,12 +246,17 @@ static void pass_del_on(void) {
     if (fd < 0 || read(fd, name, sizeof name - 1) < 0 || !(end = strchr(name, '\n'))) return;
     *end = 0;
     limit_time(OLD_TIMEOUT_S);
-    int status = run_old_plugin(fd, name, folders, NULL);
+    int status = run_old_plugin(fd, name, folders, NULL, -1);
     if (status) mkdir(OLD_DELS, 0700);
     DIR *waiting = opendir(OLD_DELS);
-    if (waiting && status && id && !strchr(id, '/')) mknodat(dirfd(waiting), id, S_IFREG | 0600, 0);
+    if (waiting && status && id && !strchr(id, '/')) {
+        int note = openat(dirfd(waiting), id, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+        dprintf(note, "%s", getenv("CNI_ARGS") ? getenv("CNI_ARGS") : "");
+        close(note);
+    }
     for (struct dirent *entry; waiting && !status && !is_late && (entry = readdir(waiting));)
-        if (entry->d_name[0] != '.' && !run_old_plugin(fd, name, folders, entry->d_name)) unlinkat(dirfd(waiting), entry->d_name, 0);
+        if (entry->d_name[0] != '.' && !run_old_plugin(fd, name, folders, entry->d_name, dirfd(waiting)))
+            unlinkat(dirfd(waiting), entry->d_name, 0);
     if (waiting) closedir(waiting);
     limit_time(0);
     if (status) fprintf(stderr, "the DEL of the old network's plugin %s failed\n", name);

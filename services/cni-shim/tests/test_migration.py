@@ -167,15 +167,17 @@ async def test_del_reaches_the_old_plugin_with_and_without_the_daemon(host, old_
 
 async def test_del_that_the_old_plugin_has_failed_is_repeated_when_it_works(host, old_plugin):
     path = str(old_plugin.parent)
-    await run(host, "DEL", CNI_PATH=path)
+    await run(host, "DEL", CNI_PATH=path, CNI_ARGS="POD=c1")
+    # Calico's plugin fails without the name of the pod.
     old_plugin.write_text(
-        '#!/bin/sh\ngrep -q cbr0 && echo "$CNI_CONTAINERID:$CNI_NETNS" >>"$0.log"'
+        '#!/bin/sh\ngrep -q cbr0 && echo "$CNI_CONTAINERID:$CNI_NETNS:$CNI_ARGS" >>"$0.log"'
     )
 
     for name in ("c2", "c3"):
-        await run(host, "DEL", CNI_PATH=path, CNI_CONTAINERID=name, CNI_NETNS="/own")
+        await run(host, "DEL", CNI_PATH=path, CNI_CONTAINERID=name, CNI_NETNS="/own", CNI_ARGS=name)
 
-    assert old_plugin.with_suffix(".log").read_text().split() == ["c2:/own", "c1:", "c3:/own"]
+    calls = old_plugin.with_suffix(".log").read_text().split()
+    assert calls == ["c2:/own:c2", "c1::POD=c1", "c3:/own:c3"]
 
 
 @pytest.mark.nightly

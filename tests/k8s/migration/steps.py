@@ -15,9 +15,10 @@ from tests.k8s.migration.page import Page
 from tests.waiting import wait_until
 
 SYSTEM = ("-n", "kube-system")
+# The set `deleted` has the former addresses of pods, whose clients get a reset.
 LOOK = """
 ip -br link; ip route show table all; iptables-save; iptables-legacy-save
-nft list ruleset | grep -v expires; ipset list -n
+nft list ruleset | sed '/set deleted/,/^\t}/d' | grep -v expires; ipset list -n
 find /etc/cni/net.d /opt/cni/bin /var/lib/weave /var/lib/cni /run/flannel /run/stand-in ! -type d
 """
 OLD_PARTS = {
