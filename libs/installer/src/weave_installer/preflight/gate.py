@@ -46,8 +46,7 @@ class Preflight:
     async def await_free_node(self) -> None:
         """Returns when no other network serves this node, or a migration allows one."""
         if self.is_new:
-            find = self._old_network if self._config.migration_from else self._other_network
-            await wait_out(self._config, find, lambda: self._policies.lost.problems)
+            await wait_out(self._config, self._other_network, lambda: self._policies.lost.problems)
 
     async def await_fit(self, ranges: tuple[Prefix, ...], services: tuple[Prefix, ...]) -> None:
         """Returns when the ranges hide nothing that the host needs. Raises OSError."""
@@ -56,24 +55,6 @@ class Preflight:
             return clashes.find_blocking(ranges, await host_network.read(), services)
 
         await wait_out(self._config, clash)
-
-    async def _old_network(self) -> Problem | None:
-        if (found := conflists.read(self._config.run_dir)) is None:
-            return _NO_CONFLISTS
-        try:
-            async with asyncio.timeout(ASK_S if found.has_ours else None):
-                node = await self._api.request("GET", f"{NODES}/{self._config.kube_node}")
-        except (ApiAway, ApiRefused, TimeoutError) as error:
-            return None if found.has_ours else _no_answer(error)
-        # Pods of other nodes may need this one now.
-        if ANNOTATION in (node["metadata"].get("annotations") or ()):
-            return None
-        try:
-            seen = await self._see(node, found)
-            other = await migration.find_obstacle(self._api, seen, self._config.ipalloc_range)
-        except (ApiAway, ApiRefused) as error:
-            return _no_answer(error)
-        return await self._with_policies(other)
 
     async def _other_network(self) -> Problem | None:
         if (found := conflists.read(self._config.run_dir)) is None:
@@ -86,18 +67,20 @@ class Preflight:
             return _no_answer(error) if self.is_new else None
         # Our conflist alone may be a leftover from the former cluster of this machine.
         was_served = found.has_ours and is_served(node)
-        # The end of a migration also switches the nodes that had no pods.
+        # Pods of other nodes may need this one, and the end of a migration also switches it.
         was_migrating = ANNOTATION in (node["metadata"].get("annotations") or ())
         self.is_new = not (was_served or was_migrating)
         try:
-            other = other_network.find(await self._see(node, found)) if self.is_new else None
+            other = await self._find(await self._see(node, found)) if self.is_new else None
         except (ApiAway, ApiRefused) as error:
             return _no_answer(error)
-        return await self._with_policies(other)
-
-    async def _with_policies(self, other: Problem | None) -> Problem | None:
         await self._policies.look(is_waiting=other is not None)
         return other and other_network.with_policies(other, self._policies.foreign)
+
+    async def _find(self, seen: other_network.Sight) -> Problem | None:
+        if self._config.migration_from:
+            return await migration.find_obstacle(self._api, seen, self._config.ipalloc_range)
+        return other_network.find(seen)
 
     async def _see(self, node: Object, found: conflists.Conflists) -> other_network.Sight:
         api = self._api
