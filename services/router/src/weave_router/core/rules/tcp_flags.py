@@ -2,7 +2,8 @@
 
 - **MSS.** A container or a virtual machine inside a pod may have a larger MTU than the pod. Only
   ICMP would tell both ends, and it is often lost. So each SYN from or to a pod announces at most
-  what the routes carry. The kernel never raises the number.
+  what the routes carry. The kernel never raises the number. So does a peer's connection to a
+  NodePort: its kernel would apply an ICMP error to all packets for this node, also to the tunnel.
 - **Resets.** The kernel does not translate a segment that conntrack calls invalid, such as one far
   ahead of the window. It reaches a node or a pod that has no such socket, and the reset from there
   would end the connection. So that reset is dropped. The segment itself passes, because a host with
@@ -19,6 +20,7 @@ from collections.abc import Iterator, Mapping
 from weave_model.prefix import Family
 from weave_router.core import naming
 from weave_router.core.rules.chain import Chain, PortChange, drop, when
+from weave_router.core.rules.expressions import HEADER
 from weave_router.core.rules.source_ports import TAKEN
 
 # The ports of invalid segments for the node. Its reset follows at once.
@@ -59,6 +61,9 @@ def chains(smallest_mtu: int, *, is_loose: bool) -> list[Chain]:
 
 
 def _syn_or_reset(smallest_mtu: int) -> Iterator[str]:
+    for family in Family:
+        of_peer = f"ct status dnat ct original {HEADER[family]} saddr @peers{family}"
+        yield PortChange(f"{of_peer} {_MSS} set rt mtu")
     # `rt mtu` looks up a route. A SYN that fits each pod does not get there.
     for family, headers in _HEADER_BYTES.items():
         yield f"meta nfproto ipv{family} {_MSS} > {smallest_mtu - headers} goto clamp"
