@@ -1,4 +1,4 @@
-"""The end of a migration removes what fastdp leaves: an Open vSwitch datapath, and IPsec SAs."""
+"""The end of a migration removes what needs Debian's kernel: fastdp's datapath and SAs, and IPIP."""
 
 from __future__ import annotations
 
@@ -54,3 +54,17 @@ def test_removal_takes_the_datapath_and_only_its_ipsec_state(tmp_path: Path) -> 
 
         assert old.remove() == ""
         assert old.state() == before
+
+
+def test_removal_closes_the_tunnel_of_calico_with_ipip(tmp_path: Path) -> None:
+    with netns("ipip") as host:
+        old = OldHost(host, "calico", tmp_path)
+        old.sh(f"modprobe ipip; ip link add eth0 up type bridge; ip address add {HERE}/24 dev eth0")
+        before = old.state()
+        old.install("iptables", "--mode=IPIP")
+        assert "dev tunl0 proto bird" in old.sh("ip route")
+
+        assert old.remove() == ""
+
+        assert old.state() == before
+        assert old.sh("ip -brief address show tunl0").split()[1:] == ["DOWN"]

@@ -40,14 +40,14 @@ _RULES = {
         -I FORWARD -j cali-FORWARD
         -A FORWARD {_ACCEPTED} -j ACCEPT
         -A FORWARD -j MARK --set-xmark {{accept}}/{{accept}}
-        -A cali-FORWARD {_CLEAR}
+        -A cali-FORWARD -j MARK --set-xmark 0/{{scratch}}
         -A cali-FORWARD -i cali+ -j cali-from-wl-dispatch
         -A cali-FORWARD -o cali+ -j cali-to-wl-dispatch
         -A cali-from-wl-dispatch -m conntrack --ctstate INVALID -j DROP
         -A cali-from-wl-dispatch -j MARK --set-xmark {{accept}}/{{accept}}
         -A cali-to-wl-dispatch -m conntrack --ctstate INVALID -j DROP
         -A cali-to-wl-dispatch -j MARK --set-xmark {{accept}}/{{accept}}
-        -A cali-INPUT {{tunnel}} -m set --match-set cali40all-hosts-net src -j ACCEPT
+        -A cali-INPUT {{tunnel}} -m set --match-set cali40{{hosts}} src -j ACCEPT
         -A cali-INPUT {{tunnel}} -j DROP
         -A cali-INPUT -i cali+ -j ACCEPT
         -A cali-INPUT {_CLEAR}
@@ -75,7 +75,7 @@ set -e
 [[ $result =~ \"address\":\ *\"([0-9.]+) ]]
 address=${BASH_REMATCH[1]}
 nsenter --net="$CNI_NETNS" ip -batch - <<EOF
-link add $CNI_IFNAME mtu 1450 up type veth peer name $link mtu 1450 netns $$
+link add $CNI_IFNAME mtu MTU up type veth peer name $link mtu MTU netns $$
 address add $address/32 dev $CNI_IFNAME
 route add 169.254.1.1 dev $CNI_IFNAME
 route add default via 169.254.1.1
@@ -117,8 +117,8 @@ def main():
 def _tunnel(node):
     own, here = f"192.168.{node.index}", node.peers[node.index - 1]
     protocol = "bird" if node.mode == "IPIP" else "80"
-    if node.device not in _run("ip -brief link"):
-        vxlan = f"vxlan id 4096 local {here} dstport 4789 nolearning"
+    if node.mode != "IPIP" and node.device not in _run("ip -brief link"):
+        vxlan = f"vxlan id 4096 local {here} dev eth0 dstport 4789 nolearning"
         _run(f"ip link add {node.device} address {_mac(node.index)} mtu 1450 type {vxlan}")
     _run(f"ip link set {node.device} up")
     _run(f"ip address replace {own}.0/32 dev {node.device}")
@@ -130,7 +130,7 @@ def _tunnel(node):
         if node.mode == "Always":
             _run(f"bridge fdb replace {_mac(index)} dev {node.device} dst {peer}")
             _run(f"ip neighbour replace {end} lladdr {_mac(index)} dev {node.device}")
-            _run(f"ip route replace {end}/26 via {end} dev {node.device} onlink")
+            _run(f"ip route replace {end}/26 via {end} dev {node.device} onlink mtu 1450")
         else:
             device = node.device if node.mode == "IPIP" else "eth0"
             _run(f"ip route replace {end}/26 via {peer} dev {device} proto {protocol} onlink")
@@ -138,16 +138,19 @@ def _tunnel(node):
 
 def _rules(node):
     pools = [RANGES[node.kind]] if node.kind == "calico" else []
-    sets = {"all-hosts-net": node.peers, "masq-ipam-pools": pools, "network-ip-pools": pools}
+    hosts = "all-hosts-net" if node.mode == "IPIP" else "all-vxlan-net"
+    sets = {hosts: node.peers, "masq-ipam-pools": pools, "network-ip-pools": pools}
     for name, members in sets.items():
         lines = [f"create cali40{name} hash:net", *(f"add cali40{name} {m}" for m in members)]
         _run("ipset -exist restore", "\n".join(lines))
     mask = int(os.environ.get("FELIX_IPTABLESMARKMASK", "0xffff0000"), 0)
-    accept, passed, _, *scratch = [1 << bit for bit in range(32) if mask >> bit & 1][:5]
+    accept, passed, _, *others = [1 << bit for bit in range(32) if mask >> bit & 1][:5]
+    scratch = passed + sum(others)
     tunnel = "-p 4" if node.mode == "IPIP" else "-p udp --dport 4789"
-    words = {"accept": accept, "all": accept + passed + sum(scratch), "tunnel": tunnel}
+    words = {"accept": accept, "scratch": scratch, "all": accept + scratch}
+    words |= {"tunnel": tunnel, "hosts": hosts, "device": node.device}
     for table, text in _RULES.items():
-        lines = [_signed(each.format(device=node.device, **words)) for each in text.split("\n")[1:]]
+        lines = [_signed(each.format(**words)) for each in text.split("\n")[1:]]
         chains = {f":{each.split()[1]} - [0:0]" for each in lines if each.startswith("-A cali-")}
         listed = _run(f"{node.iptables} -w -t {table} -S").splitlines()
         former = [f"-D{e[2:]}" for e in listed if '"cali:' in e and not e.startswith("-A cali-")]
@@ -164,10 +167,12 @@ def _signed(rule):
 def _files(node):
     programs = {"calico-ipam": "host-local", "portmap": "portmap"}
     contents = {name: (node.plugins / source).read_bytes() for name, source in programs.items()}
-    for name, content in {"calico": _PLUGIN.encode(), **contents}.items():
+    is_canal = node.kind == "canal"
+    # With Canal's manifest, Felix does not know of flannel's tunnel.
+    plugin = _PLUGIN.replace("MTU", "1500" if is_canal else "1450")
+    for name, content in {"calico": plugin.encode(), **contents}.items():
         if not (node.bin_dir / name).exists():
             _write(node.bin_dir / name, content, 0o755)
-    is_canal = node.kind == "canal"
     ipam = {
         "type": "calico-ipam",
         "subnet": f"10.42.{node.index}.0/24" if is_canal else f"192.168.{node.index}.0/26",
