@@ -1,4 +1,4 @@
-"""The end of a migration removes what needs Debian's kernel: fastdp's datapath and SAs, and IPIP."""
+"""The end of a migration removes the datapath and the SAs of fastdp, and closes IPIP."""
 
 from __future__ import annotations
 
