@@ -33,8 +33,8 @@ OF_OLD = re.compile(
     r"(?i)cali|192\.168\.|flannel|cni0|10\.244\.|10\.32\."
     r"|(?-i:WEAVE|Weave)|weave[ :]|datapath|0x20000"
 )
-# The Services, and our bridge by its hardware address.
-OURS = re.compile("DNAT|0e:ee:ee:ee:ee:01")
+# The Services, our bridge by its hardware address, and our routes.
+OURS = re.compile("DNAT|0e:ee:ee:ee:ee:01|proto 84")
 
 
 def old_state(node: Node) -> list[str]:
