@@ -126,7 +126,9 @@ class Rig:
             raise Unusable(f"{failures[-1]}. Clean up with: kubectl {' '.join(words)}")
 
     def _create(self, item: Object, *options: str) -> None:
-        self._kubectl.run("create", "--filename=-", self._here, *options, stdin=json.dumps(item))
+        # For its validation, kubectl would first load the schemas from the API server.
+        words = "create", "--validate=false", "--filename=-", self._here, *options
+        self._kubectl.run(*words, stdin=json.dumps(item))
 
     def _requests(self, node: str) -> Object:
         """A LimitRange or an admission policy may demand some."""
