@@ -1,6 +1,7 @@
 """A real API server, by default on loopback, without nodes and controllers."""
 
 import json
+import os
 import secrets
 import subprocess
 from contextlib import ExitStack, contextmanager
@@ -36,14 +37,14 @@ class LoneApiServer:
 @contextmanager
 def running(folder, host="127.0.0.1", options=()):
     with ExitStack() as stack:
-        ports = [stack.enter_context(reserved_port()) for _ in range(3)]
+        ports = [stack.enter_context(reserved_port()) for _ in range(4)]
         yield stack.enter_context(_running_on(ports, folder, host, options))
 
 
 @contextmanager
 def _running_on(ports, folder, host, options):
     port, *others = ports
-    store, peer = (f"http://127.0.0.1:{each}" for each in others)
+    store, peer, nowhere = (f"http://127.0.0.1:{each}" for each in others)
     server = LoneApiServer(folder, host, port, store)
     etcd = [
         *("etcd", "--data-dir=etcd", "--unsafe-no-fsync", f"--listen-peer-urls={peer}"),
@@ -58,9 +59,11 @@ def _running_on(ports, folder, host, options):
         *("--service-account-key-file=sa.pub", "--service-account-signing-key-file=sa.key"),
         *options,
     ]
+    # The call to a webhook must not leave the machine.
+    environment = os.environ | {"HTTPS_PROXY": nowhere, "NO_PROXY": host}
     with ExitStack() as stack, (folder / "log").open("wb") as log:
         for argv in (etcd, api):
-            process = subprocess.Popen(argv, cwd=folder, stdout=log, stderr=log)
+            process = subprocess.Popen(argv, cwd=folder, env=environment, stdout=log, stderr=log)
             stack.callback(stack.enter_context(process).kill)
         wait_until(
             lambda: not server.kubectl("get", "--raw=/readyz", check=False).returncode,
