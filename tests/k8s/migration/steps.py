@@ -26,8 +26,8 @@ OLD_PARTS = {
     r"|10\.32\.0\.0/12|port 6784|10-weave|bin/weave-(net|ipam|plugin)|netdata",
     "flannel": r"flannel|FLANNEL|cni0|networks/cbr0|10\.244\.0\.0/16",
     "calico": r"cali|192\.168\.",
-    # The /15 is kube-proxy's, and contains both ranges.
-    "canal": r"cali|canal|flannel|FLANNEL|k8s-pod-network/|10\.42\.(?!0\.0/15)",
+    # A DEL during the finish creates host-local's lock again. The /15 is kube-proxy's.
+    "canal": r"cali|canal|flannel|FLANNEL|k8s-pod-network/(?!lock$)|10\.42\.(?!0\.0/15)",
 }
 
 
